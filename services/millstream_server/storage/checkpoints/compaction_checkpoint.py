@@ -16,6 +16,7 @@ value of ``end``, because no completed compaction has read beyond that offset.
 import json
 from collections.abc import Sequence
 
+import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -28,6 +29,7 @@ from millstream_server.runtime.system.checkpoint import (
 )
 from millstream_server.runtime.system.interfaces import Files
 
+_log = structlog.get_logger()
 COMPACTED_FILE = "compacted"
 _ROUNDS_MAX = 32
 
@@ -90,8 +92,12 @@ class CompactionCheckpoint(Struct, frozen=True):
 NOT_COMPACTED = CompactionCheckpoint()
 
 
-def read_compacted(files: Files, folder: str) -> CompactionCheckpoint:
-    """Read a log's compaction checkpoint. Raises OSError."""
+def read_compacted(files: Files, folder: str, rewritten_end: int) -> CompactionCheckpoint:
+    """Read a log's compaction checkpoint. Raises OSError.
+
+    If the file is corrupt, the log counts as uncompacted, and its horizon is ``rewritten_end``, the
+    end offset of the last segment that a compaction has rewritten.
+    """
     try:
         payload = read_checkpoint(files, f"{folder}/{COMPACTED_FILE}")
         if payload is None:
@@ -103,7 +109,8 @@ def read_compacted(files: Files, folder: str) -> CompactionCheckpoint:
         has_tombstones = bool(read["tombstones"])
         return CompactionCheckpoint(end_offset, tuple(rounds), has_tombstones, horizon, applied_end)
     except (CorruptCheckpointError, ValueError, KeyError, TypeError):
-        return NOT_COMPACTED
+        _log.warning("compaction checkpoint is corrupt, compacting the log again", folder=folder)
+        return CompactionCheckpoint(horizon=rewritten_end)
 
 
 def write_compacted(files: Files, folder: str, checkpoint: CompactionCheckpoint) -> None:

@@ -209,7 +209,8 @@ class LogRecovery:
         if _OLD_EPOCHS_FILE in names:
             self._old_epochs_path = f"{self._folder}/{_OLD_EPOCHS_FILE}"
         if COMPACTED_FILE in names:
-            self._compacted = read_compacted(self._files, self._folder)
+            rewritten = (name.end_offset for name in segments if name.is_compacted)
+            self._compacted = read_compacted(self._files, self._folder, max(rewritten, default=0))
         if EVICTED_FILE in names:
             self._load_evicted(segments)
         marker = read_marker(self._files, self._folder) if MARKER_FILE in names else None

@@ -107,3 +107,12 @@ def test_a_checkpoint_of_release_0_6_0_has_its_horizon_at_its_end(appender):
     write_checkpoint(appender.files, f"{appender.log.path}/compacted", payload)
     checkpoint = Appender(appender.files, config=CONFIG).log.cleaner.checkpoint
     assert (checkpoint.horizon, checkpoint.applied_end) == (4, 4)
+
+
+def test_a_log_with_a_corrupt_checkpoint_has_its_horizon_above_the_removed_tombstones(appender):
+    compact(appender)
+    assert TOMBSTONE not in rows_of(appender.log)
+    appender.files.open(f"{appender.log.path}/compacted").write(0, [b"corrupt"])
+    checkpoint = Appender(appender.files, config=CONFIG).log.cleaner.checkpoint
+    assert checkpoint.end_offset == 0
+    assert TOMBSTONE[0] < checkpoint.horizon <= appender.log.cleaner.checkpoint.end_offset
