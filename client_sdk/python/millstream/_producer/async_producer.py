@@ -279,9 +279,9 @@ class AsyncProducer(UnsupportedProducerNames):
     async def partitions_for(self, topic: str) -> list[int]:
         """Return a topic's partition numbers. Raises UnknownTopicError or TimedOutError."""
         self._check()
-        if topic not in self._accumulator.topics:
+        while (queues := self._accumulator.topics.get(topic)) is None:
             await self._dispatcher.add_topic(topic, self._config.max_block_ms)
-        return [p.partition for p in self._accumulator.topics[topic].info.partitions]
+        return [p.partition for p in queues.info.partitions]
 
     async def flush(self, timeout: float | None = None) -> Flushed:
         """Send all buffered records immediately, and wait until each is acknowledged or fails.

@@ -295,9 +295,9 @@ class Producer(UnsupportedProducerNames):
     def partitions_for(self, topic: str) -> list[int]:
         """Return a topic's partition numbers. Raises UnknownTopicError or TimedOutError."""
         self._dispatcher.check()
-        if topic not in self._accumulator.topics:
+        while (queues := self._accumulator.topics.get(topic)) is None:
             self._thread.run(self._dispatcher.add_topic(topic, self._config.max_block_ms))
-        return [p.partition for p in self._accumulator.topics[topic].info.partitions]
+        return [p.partition for p in queues.info.partitions]
 
     def poll(self, timeout: float = 0.0) -> int:
         """Call all pending delivery callbacks, and return how many were called.
