@@ -414,9 +414,9 @@ class Invariants:
         replicas, but not the offsets that they cover. Only committed records may have replaced
         older values (invariant 30)."""
         log = replica.log
-        applied_end = log.cleaner.checkpoint.applied_end
-        if applied_end > self._watermarks.get(log.key, 0) and log.key not in self.excused:
-            text = f"{machine.host} has compacted up to {applied_end}: {replica.state}"
+        end = log.cleaner.checkpoint.end_offset
+        if end > self._watermarks.get(log.key, 0) and log.key not in self.excused:
+            text = f"{machine.host} has compacted up to {end}: {replica.state}"
             raise Violation("uncommitted-compacted", text)
         scan = LogScan()
         scan.take(machine.disk, replica.log)

@@ -681,11 +681,9 @@ class _Schedule:
             for key, replica in machine.app.replicas.by_key.items():
                 if sends[self._name_of(key)] and replica.online and replica.log.config.compacted:
                     compacted[key].append((machine, replica))
-        # After other losses, a log that another broker has compacted may lack replaced values.
-        elects = any(fault.kind == "elect_unclean" for fault in self._plan.faults)
         for key, replicas in compacted.items():
             is_intact = key not in self._invariants.excused
-            if (is_intact or elects) and not self._plan.programs:
+            if not self._plan.programs:
                 for text in differing_keys(replicas):
                     raise Violation("replicas-differ-in-key", f"{self._name_of(key)}: {text}")
             own = sends[self._name_of(key)]

@@ -305,6 +305,7 @@ class ReplicatedPartition(_message.Message):
     BEGINS_SEGMENT_FIELD_NUMBER: _builtins.int
     SEALED_END_OFFSET_FIELD_NUMBER: _builtins.int
     COMPACTION_HORIZON_FIELD_NUMBER: _builtins.int
+    LOSS_EPOCH_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
@@ -343,6 +344,10 @@ class ReplicatedPartition(_message.Message):
     """The leader's compaction horizon: its log may lack the tombstones and transaction markers below this offset. Sent with records,
     sealed segments and high watermarks. A follower that may need one of them must replace its log.
     """
+    loss_epoch: _builtins.int
+    """Leader epoch of the latest election that may have lost committed records of this compacted partition, or 0. Sent with the horizon
+    and with `divergence`. A follower whose log is older must replace it.
+    """
     @_builtins.property
     def divergence(self) -> Global___ReplicaDivergence:
         """The follower's log diverges from the leader's. The follower must truncate it and restart the partition."""
@@ -374,10 +379,11 @@ class ReplicatedPartition(_message.Message):
         begins_segment: _builtins.bool = ...,
         sealed_end_offset: _builtins.int = ...,
         compaction_horizon: _builtins.int = ...,
+        loss_epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "divergence", b"divergence", "evicted", b"evicted", "previous_epoch", b"previous_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "archived_end_offset", b"archived_end_offset", "begins_segment", b"begins_segment", "compaction_horizon", b"compaction_horizon", "divergence", b"divergence", "error", b"error", "evicted", b"evicted", "frames", b"frames", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "previous_epoch", b"previous_epoch", "previous_offset", b"previous_offset", "producers", b"producers", "round", b"round", "sealed_end_offset", b"sealed_end_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "archived_end_offset", b"archived_end_offset", "begins_segment", b"begins_segment", "compaction_horizon", b"compaction_horizon", "divergence", b"divergence", "error", b"error", "evicted", b"evicted", "frames", b"frames", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "loss_epoch", b"loss_epoch", "message", b"message", "partition", b"partition", "previous_epoch", b"previous_epoch", "previous_offset", b"previous_offset", "producers", b"producers", "round", b"round", "sealed_end_offset", b"sealed_end_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__previous_epoch: _TypeAlias = _typing.Literal["previous_epoch"]  # noqa: Y015
     _WhichOneofArgType__previous_epoch: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch"]  # noqa: Y015

@@ -12,8 +12,9 @@ the round, and the next round starts from the log end offset. The phases are::
 If the log ends where a sealed segment of the leader begins, the leader ends the round. The follower
 copies the segment's files while it rests, and receives batches only if the files are unusable.
 
-Every push names the leader's compaction horizon. If this log may need a tombstone or a marker below
-that offset, it is stale, and the reconciler replaces it with an empty one.
+Every push names the leader's compaction horizon and loss epoch. If this log may need a tombstone or
+a marker below that offset, or is older than that epoch, it is stale, and the reconciler replaces it
+with an empty one.
 
 A leader of release 0.6.0 sends no horizon, and the horizon does not cover a transaction whose
 records were deleted. So if a merged batch arrives while a transaction from before this leader epoch
@@ -315,6 +316,9 @@ class FollowedPartition:
             # The leader's image or this broker's is behind. Only the image determines the leader.
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_MS / 1000)
+        elif push.loss_epoch > self._log.cleaner.checkpoint.loss_epoch:
+            lane.give_back(size)
+            self._take_loss_epoch(push.loss_epoch)
         elif not size and push.HasField("divergence"):
             self._truncate(push.divergence)
         elif not size and push.HasField("evicted"):
@@ -339,6 +343,22 @@ class FollowedPartition:
             # Without readers, the update can wait until the records are written.
             if not (size and self._unread) and self.phase is _BEGUN:
                 self._update_replica()
+
+    def _take_loss_epoch(self, epoch: int) -> None:
+        """End the round, and either save the leader's loss epoch or have the log replaced.
+
+        Either log may have been compacted with records that the election lost. A truncation would
+        neither bring back the values that they replaced, nor remove those that they deleted.
+        """
+        log = self._log
+        state = self._context.cluster.image.partition(*self.key)
+        # Such a replica has caught up since the election, with a release that had no loss epoch.
+        is_eligible = state is not None and self.replica.state.node_id in (*state.isr, *state.elr)
+        if is_eligible or log.local_start_offset == self._end:
+            self._run_truncation(partial(log.cleaner.set_loss_epoch, epoch))
+        else:
+            reason = f"the election of leader epoch {epoch} may have lost compacted records"
+            self._report_stale(reason, has_lost_records=True)
 
     def _accepts_horizon(self, leader_horizon: int) -> bool:
         """Return True if this log can take the records of a leader with this compaction horizon.
@@ -642,23 +662,7 @@ class FollowedPartition:
         log = self._log
         ends = log.start_offset, log.end_offset
         target = truncation_target(to.epoch, to.end_offset, log.epochs, *ends)
-        if self._has_compacted_from(target):
-            # An election has lost committed records. A truncation would not bring back the values
-            # that they have replaced or deleted here, or reopen the transactions that they ended.
-            reason = f"the leader lacks the compacted records from offset {target} on"
-            self._report_stale(reason, has_lost_records=True)
-        else:
-            self._run_truncation(partial(self._truncate_uncompacted, target), target)
-
-    def _has_compacted_from(self, offset: int) -> bool:
-        log = self._log
-        return offset < min(log.cleaner.checkpoint.irreversible_end, log.written_end_offset)
-
-    def _truncate_uncompacted(self, target: int) -> None:
-        """Truncate the log, unless a compaction has just passed the target. The next round then
-        finds the log stale. This runs on the writer thread."""
-        if not self._has_compacted_from(target):
-            self._log.truncate_to(target)
+        self._run_truncation(partial(log.truncate_to, target), target)
 
     def _undecidable_start(self, run: EpochRun) -> int | None:
         """Return the start of the oldest open transaction whose marker the leader may have removed.

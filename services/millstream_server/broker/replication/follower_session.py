@@ -227,6 +227,7 @@ class FollowerSession:
                     found,
                     state.high_watermark,
                     log.start_offset,
+                    replica.log.cleaner.checkpoint.loss_epoch,
                 )
             )
             self._tail.wake()

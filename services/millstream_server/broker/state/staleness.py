@@ -15,7 +15,7 @@ class Staleness(Struct, frozen=True):
     # The epoch of the leader with whose log it was compared.
     leader_epoch: int
     reason: str
-    # True if the log has committed records that the leader lacks.
+    # True if the log may have committed records that the leader lacks.
     has_lost_records: bool
 
     def allows_replacing(self, state: PartitionState, node_id: int) -> bool:

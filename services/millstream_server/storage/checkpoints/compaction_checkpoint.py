@@ -3,14 +3,14 @@
 The payload is JSON::
 
     {"end": offset, "rounds": [[offset, time], …], "tombstones": true,
-     "horizon": offset, "applied": offset}
+     "horizon": offset, "loss_epoch": epoch}
 
 Each round states that the log was compacted below that offset at that time, in milliseconds since
 1970. Tombstones are kept for ``delete.retention.ms`` from that time, so that consumers that have
 read a key also read its deletion. Without the checkpoint the whole log counts as uncompacted.
 
-Releases up to 0.6.0 ignore ``horizon`` and ``applied``, and do not write them. Both then have the
-value of ``end``, because no completed compaction has read beyond that offset.
+Releases up to 0.6.0 ignore ``horizon`` and ``loss_epoch``, and do not write them. The horizon then
+has the value of ``end``, because no completed compaction has removed anything beyond that offset.
 """
 
 import json
@@ -47,27 +47,13 @@ class CompactionCheckpoint(Struct, frozen=True):
     # has no value that one of them deletes, and no undecided record of their transactions. The
     # horizon is above the log end offset while a follower replicates a compacted log.
     horizon: int = 0
-    # The records below this offset may have replaced older values. It exceeds ``end_offset`` while
-    # a compaction is swapping in its segments, or after it was interrupted.
-    applied_end: int = 0
+    # The leader epoch of the latest election that may have lost committed records, or 0. The log
+    # is that of the elected leader, or was replicated after that election.
+    loss_epoch: int = 0
 
-    @property
-    def irreversible_end(self) -> int:
-        """The lowest offset to which the log can be truncated without missing older values."""
-        return max(self.applied_end, self.horizon)
-
-    def extends_above(self, offset: int) -> bool:
-        """Return True if a compaction, even an interrupted one, has used records from this offset
-        on. The checkpoint must then be reset before new records get those offsets."""
-        return offset < max(self.end_offset, self.applied_end)
-
-    def covering(self, horizon: int, applied_end: int) -> "CompactionCheckpoint":
-        """Return this checkpoint with both offsets raised to at least these values."""
-        return replace(
-            self,
-            horizon=max(self.horizon, horizon),
-            applied_end=max(self.applied_end, applied_end),
-        )
+    def covering(self, horizon: int) -> "CompactionCheckpoint":
+        """Return this checkpoint with its horizon raised to at least this offset."""
+        return replace(self, horizon=max(self.horizon, horizon))
 
     def tombstones_end(self, now: Timeline, retention_ms: int) -> int:
         """Return the offset below which tombstones may be removed."""
@@ -105,9 +91,9 @@ def read_compacted(files: Files, folder: str, rewritten_end: int) -> CompactionC
         read = json.loads(payload)
         rounds: Sequence[tuple[int, int]] = [(int(end), int(time)) for end, time in read["rounds"]]
         end_offset = int(read["end"])
-        horizon, applied_end = (int(read.get(name, end_offset)) for name in ("horizon", "applied"))
+        horizon, loss_epoch = int(read.get("horizon", end_offset)), int(read.get("loss_epoch", 0))
         has_tombstones = bool(read["tombstones"])
-        return CompactionCheckpoint(end_offset, tuple(rounds), has_tombstones, horizon, applied_end)
+        return CompactionCheckpoint(end_offset, tuple(rounds), has_tombstones, horizon, loss_epoch)
     except (CorruptCheckpointError, ValueError, KeyError, TypeError):
         _log.warning("compaction checkpoint is corrupt, compacting the log again", folder=folder)
         return CompactionCheckpoint(horizon=rewritten_end)
@@ -120,17 +106,17 @@ def write_compacted(files: Files, folder: str, checkpoint: CompactionCheckpoint)
         "rounds": checkpoint.rounds,
         "tombstones": checkpoint.has_tombstones,
         "horizon": checkpoint.horizon,
-        "applied": checkpoint.applied_end,
+        "loss_epoch": checkpoint.loss_epoch,
     }
     write_checkpoint(files, f"{folder}/{COMPACTED_FILE}", json.dumps(content).encode())
 
 
 def reset_compacted(files: Files, folder: str, old: CompactionCheckpoint) -> CompactionCheckpoint:
     """Durably mark the log as uncompacted, before new records reuse the offsets that the checkpoint
-    covers. Return the new checkpoint. It keeps the horizon, because the remaining records still
-    lack the removed tombstones. Raises OSError."""
-    checkpoint = CompactionCheckpoint(horizon=old.horizon)
-    if checkpoint.horizon:
+    covers. Return the new checkpoint. It keeps the horizon and the loss epoch, which still describe
+    the remaining records. Raises OSError."""
+    checkpoint = CompactionCheckpoint(horizon=old.horizon, loss_epoch=old.loss_epoch)
+    if checkpoint != NOT_COMPACTED:
         write_compacted(files, folder, checkpoint)
     else:
         remove_checkpoint(files, f"{folder}/{COMPACTED_FILE}")

@@ -58,8 +58,6 @@ class Replacement(Struct, frozen=True):
     companions: tuple[tuple[str, str], ...] = ()
     # The new segment may lack the tombstones and markers below this offset.
     horizon: int = 0
-    # It may lack the values that the records below this offset have replaced.
-    applied_end: int = 0
 
 
 class CompactionPlan(Struct, frozen=True):
@@ -184,7 +182,7 @@ class Compaction:
             self._config.tombstone_retention_ms,
             has_tombstones=self._has_tombstones,
         )
-        return replace(checkpoint, horizon=self._plan.tombstones_end, applied_end=self._end_offset)
+        return replace(checkpoint, horizon=self._plan.tombstones_end)
 
     def step(self) -> Replacement | None:
         """Work for a few milliseconds. If a replacement is returned, it must be swapped in before
@@ -331,7 +329,6 @@ class Compaction:
             self.generation,
             self._markers_end,
             horizon=self._plan.tombstones_end,
-            applied_end=self._end_offset,
         )
 
     def _compact(self, compactor: BatchCompactor, batch: bytes, header: BatchHeader) -> list[bytes]:

@@ -161,7 +161,7 @@ class LogCleaner:
             directory.offsets.save()  # Recovery must not begin in the middle of a merged batch.
             if done.generation == files.generation:
                 # Followers must learn the horizon before they can receive the new segment.
-                checkpoint = self.checkpoint.covering(done.horizon, done.applied_end)
+                checkpoint = self.checkpoint.covering(done.horizon)
                 if checkpoint != self.checkpoint:
                     self._save(checkpoint)
                 if done.markers_end:
@@ -199,8 +199,8 @@ class LogCleaner:
         if compaction.generation != files.generation:
             raise LogChangedError("the log was truncated during the compaction")
         current = self.checkpoint
-        checkpoint = compaction.checkpoint.covering(current.horizon, current.applied_end)
-        self._save(checkpoint)
+        checkpoint = compaction.checkpoint.covering(current.horizon)
+        self._save(replace(checkpoint, loss_epoch=current.loss_epoch))
         with files.lock:
             files.written_producers.forget_below(
                 checkpoint.end_offset, files.config.producer_expiry_ms, files.directory.timeline()
@@ -210,6 +210,11 @@ class LogCleaner:
         """Durably change the compaction horizon. Raises StorageError."""
         self._files.check()
         self._save(replace(self.checkpoint, horizon=offset))
+
+    def set_loss_epoch(self, epoch: int) -> None:
+        """Durably change the loss epoch. Raises StorageError."""
+        self._files.check()
+        self._save(replace(self.checkpoint, loss_epoch=epoch))
 
     def _save(self, checkpoint: CompactionCheckpoint) -> None:
         files = self._files
@@ -222,6 +227,6 @@ class LogCleaner:
     def invalidate_from(self, offset: int) -> None:
         """Reset the checkpoint if it extends above ``offset``. New records will reuse those
         offsets after a truncation, and must not count as compacted. Raises OSError."""
-        if self.checkpoint.extends_above(offset):
+        if offset < self.checkpoint.end_offset:
             files = self._files
             self.checkpoint = reset_compacted(files.directory.files, files.path, self.checkpoint)

@@ -546,7 +546,7 @@ class LogRecovery:
             if segment.store.is_open:
                 segment.finish()
                 segment.store.retire()
-        if self._compacted.extends_above(self._end_offset):
+        if self._compacted.end_offset > self._end_offset:
             self._compacted = reset_compacted(self._files, self._folder, self._compacted)
         active = self._segments[-1]
         active.take_plain_name()

@@ -26,21 +26,21 @@ def files() -> MemoryFiles:
     return files
 
 
-def checkpoint_with(horizon: int, applied_end: int) -> CompactionCheckpoint:
+def checkpoint_with(horizon: int, loss_epoch: int) -> CompactionCheckpoint:
     return CompactionCheckpoint(
-        70, ROUNDS, has_tombstones=True, horizon=horizon, applied_end=applied_end
+        70, ROUNDS, has_tombstones=True, horizon=horizon, loss_epoch=loss_epoch
     )
 
 
 @pytest.mark.parametrize(
-    ("name", "horizon", "applied_end"),
-    [("compacted-horizon.bin", 40, 90), ("compacted-0.6.0.bin", 70, 70)],
+    ("name", "horizon", "loss_epoch"),
+    [("compacted-horizon.bin", 40, 9), ("compacted-0.6.0.bin", 70, 0)],
 )
-def test_a_golden_compaction_checkpoint_is_read(files, name, horizon, applied_end):
+def test_a_golden_compaction_checkpoint_is_read(files, name, horizon, loss_epoch):
     files.open(PATH, create=True).write(0, [(GOLDEN / name).read_bytes()])
-    assert read_compacted(files, FOLDER, 0) == checkpoint_with(horizon, applied_end)
+    assert read_compacted(files, FOLDER, 0) == checkpoint_with(horizon, loss_epoch)
 
 
 def test_a_compaction_checkpoint_is_written_like_its_golden_file(files):
-    write_compacted(files, FOLDER, checkpoint_with(40, 90))
+    write_compacted(files, FOLDER, checkpoint_with(40, 9))
     assert files.content(PATH) == (GOLDEN / "compacted-horizon.bin").read_bytes()

@@ -3,7 +3,6 @@
 import pytest
 
 from millstream_server.runtime.system.checkpoint import write_checkpoint
-from millstream_server.storage.checkpoints.compaction_checkpoint import write_compacted
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.storage import Appender
@@ -54,14 +53,6 @@ def test_the_horizon_is_stored_before_a_tombstone_is_removed(appender, monkeypat
     assert stored_horizon(appender) > TOMBSTONE[0]
 
 
-def test_an_interrupted_compaction_has_stored_which_records_replaced_values(appender, monkeypatch):
-    append(appender, b"b", b"2")
-    monkeypatch.setattr(appender.log, "note_compacted", lambda _: None)
-    compact(appender, all_in_sync=False)
-    assert [row for row in rows_of(appender.log) if row[1] == b"b"] == [(6, b"b", b"2")]
-    assert Appender(appender.files, config=CONFIG).log.cleaner.checkpoint.irreversible_end > 6
-
-
 def test_the_horizon_of_a_log_without_tombstones_advances_too():
     appender = Appender(config=CONFIG)
     for key in (b"a", b"b", b"c"):
@@ -84,29 +75,17 @@ def test_a_truncation_keeps_the_horizon(appender):
     assert stored_horizon(appender) == horizon > 0
 
 
-def test_a_truncation_resets_the_checkpoint_of_an_interrupted_compaction(appender, monkeypatch):
-    """Otherwise the log would count as stale when it next truncates uncommitted records."""
-    log = appender.log
-    append(appender, b"b", b"2")
-    monkeypatch.setattr(log, "note_compacted", lambda _: None)
-    compact(appender, all_in_sync=False)
-    log.truncate_to(log.cleaner.checkpoint.end_offset)
-    assert log.cleaner.checkpoint.irreversible_end <= log.end_offset
-
-
-def test_recovery_resets_the_checkpoint_of_an_interrupted_compaction_above_the_log(appender):
-    log = appender.log
-    interrupted = log.cleaner.checkpoint.covering(0, log.end_offset + 1)
-    write_compacted(appender.files, log.path, interrupted)
-    log = Appender(appender.files, config=CONFIG).log
-    assert log.cleaner.checkpoint.irreversible_end <= log.end_offset
+def test_the_loss_epoch_survives_a_compaction_and_a_truncation(appender):
+    compact(appender, between=lambda: appender.log.cleaner.set_loss_epoch(7))
+    appender.log.truncate_to(3)
+    assert Appender(appender.files, config=CONFIG).log.cleaner.checkpoint.loss_epoch == 7
 
 
 def test_a_checkpoint_of_release_0_6_0_has_its_horizon_at_its_end(appender):
     payload = b'{"end": 4, "rounds": [[4, 10000]], "tombstones": false}'
     write_checkpoint(appender.files, f"{appender.log.path}/compacted", payload)
     checkpoint = Appender(appender.files, config=CONFIG).log.cleaner.checkpoint
-    assert (checkpoint.horizon, checkpoint.applied_end) == (4, 4)
+    assert (checkpoint.horizon, checkpoint.loss_epoch) == (4, 0)
 
 
 def test_a_log_with_a_corrupt_checkpoint_has_its_horizon_above_the_removed_tombstones(appender):

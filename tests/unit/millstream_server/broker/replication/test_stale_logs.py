@@ -98,6 +98,13 @@ async def test_a_follower_that_was_only_down_keeps_its_log_and_gets_the_tombston
     assert set_aside(follower, "users") == []
 
 
+def elect_uncleanly(metadata, node_id: int) -> None:
+    lossy = {"recovering": True, "possible_loss": True}
+    metadata.change_partition(
+        "users", 0, leader_id=node_id, leader_epoch=2, isr=(node_id,), **lossy
+    )
+
+
 async def test_a_log_that_is_compacted_beyond_an_uncleanly_elected_leader_is_kept_and_replaced(
     start_broker, metadata
 ):
@@ -110,11 +117,52 @@ async def test_a_log_that_is_compacted_beyond_an_uncleanly_elected_leader_is_kep
     await write(first, "users", (b"ann", b"2"))
     await until(lambda: keyed(first, "users") == [(b"ann", b"2")])
 
-    metadata.change_partition("users", 0, leader_id=2, leader_epoch=2, isr=(2,), recovering=True)
+    elect_uncleanly(metadata, 2)
     await start_broker(2)
     await until_in_sync(metadata, "users")
     assert keyed(first, "users") == [(b"ann", b"1")]
     assert set_aside(first, "users") == [".damaged"]
+
+
+async def test_a_log_that_was_received_compacted_is_replaced_after_an_unclean_election(
+    start_broker, metadata
+):
+    first, second = await start_broker(1, config=COMPACTING), await start_broker(2)
+    metadata.create_topic("users", [1], COMPACTED, replicas=[(1, 2)])
+    await first.until_leading("users")
+    await write(first, "users", (b"ann", b"1"))
+    await second.stop()
+    metadata.change_partition("users", 0, isr=(1,))
+    await write(first, "users", (b"ann", b"2"))
+    await until(lambda: keyed(first, "users") == [(b"ann", b"2")])
+    metadata.change_partition("users", 0, replicas=(1, 2, 3))
+    third = await start_broker(3)
+    await until_in_sync(metadata, "users")
+    await first.stop()
+
+    elect_uncleanly(metadata, 2)
+    await start_broker(2)
+    await until_in_sync(metadata, "users")
+    assert keyed(third, "users") == [(b"ann", b"1")]
+    assert set_aside(third, "users") == [".damaged"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "end_offset", "folders"),
+    [({}, 0, [".damaged"]), ({"isr": (2, 1)}, 1, []), ({"elr": (1,)}, 1, [])],
+    ids=["out of sync", "in the ISR", "in the ELR"],
+)
+async def test_a_log_from_before_the_loss_epoch_is_replaced_once_unless_it_is_eligible(
+    leader, follower, metadata, changes, end_offset, folders
+):
+    """The log needs no truncation, but the leader may lack values that it has."""
+    await begin_catch_up(leader, metadata, 10)
+    metadata.change_partition("logs", 0, leader_epoch=3, **changes)
+    for _ in range(1 + len(folders)):  # A replaced log saves the epoch in its own first round.
+        await leader.push(await begin_in(leader, 3), loss_epoch=3)
+    assert (await begin_in(leader, 3)).end_offset == end_offset
+    assert follower.replica("logs").log.cleaner.checkpoint.loss_epoch == 3
+    assert set_aside(follower, "logs") == folders
 
 
 async def begin_catch_up(leader, metadata, horizon: int) -> None:
