@@ -13,8 +13,8 @@ from millstream.record.schema_ids import KEY_SCHEMA_HEADER, PREFIX_BYTES, VALUE_
 KEY_SCHEMA_NAME = KEY_SCHEMA_HEADER.encode()
 VALUE_SCHEMA_NAME = VALUE_SCHEMA_HEADER.encode()
 
-# All control bytes but whitespace, and the escape that begins a terminal's colors.
-_CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
+#: All control bytes but whitespace, and the escape that begins a terminal's colors.
+CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
 # These are control bytes in Latin-1, and begin no character in UTF-8. They begin a small map or
 # array in MessagePack, whose strings need no other control byte.
 _LEADING_CONTROL = re.compile(rb"[\x80-\x9f]")
@@ -60,8 +60,14 @@ def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
     return name not in _RESERVED_NAMES and is_binary(value, is_log_topic=is_log_topic)
 
 
+def may_have_binary_fields(text: bytes) -> bool:
+    """True if a printable byte may be the length or the tag of the next field. This ignores zeros
+    after the first byte, because they also separate the values that are masked in one call."""
+    return _has_control_bytes(text[:1] + text.replace(b"\0", b""))
+
+
 def _has_control_bytes(data: bytes) -> bool:
-    return len(data.translate(None, _CONTROL_BYTES)) < len(data)
+    return len(data.translate(None, CONTROL_BYTES)) < len(data)
 
 
 def _is_text_after_zeros(data: bytes) -> bool:

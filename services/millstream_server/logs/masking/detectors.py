@@ -9,6 +9,7 @@ from functools import cache
 from ipaddress import IPv6Address
 from typing import NamedTuple
 
+from millstream_server.logs.masking.binary import may_have_binary_fields
 from millstream_server.logs.masking.command_passwords import (
     find_command_passwords,
     find_command_passwords_in_json,
@@ -59,7 +60,7 @@ def _in_places(detector: str, text: bytes) -> Iterator[Span]:
 _LETTER = r"[\xc3-\xd4][\x80-\xbf]"
 _DOMAIN = (
     rf"@(?:(?:[A-Za-z0-9-]|{_LETTER}){{1,63}}+\.){{1,8}}"
-    rf"(?P<top>xn--[a-z0-9-]{{2,59}}|(?:[A-Za-z]|{_LETTER}){{2,24}}+)(?![0-9])"
+    rf"(?P<top>xn--[a-z0-9-]{{2,59}}|(?:[A-Za-z]|{_LETTER}){{2,24}}+)"
 )
 # This is matched backwards from the @. An apostrophe is a quote, except in names such as O'Neil.
 _REVERSED_MAILBOX = r"(?:[\w.+-]|[\x80-\xbf][\xc3-\xd4]|(?<=\w)'(?=[OoDd](?!\w)))++"
@@ -79,7 +80,9 @@ _URL_USER = r"://[^\s\0/@:]*:[^\s\0/\"]*\Z"
 
 
 def _find_emails(text: bytes) -> Iterator[Span]:
-    for domain in compiled(_DOMAIN).finditer(text):
+    # In text, a digit continues the name of a host or a version. In Avro, it is the next length.
+    ending = "" if may_have_binary_fields(text) else "(?![0-9])"
+    for domain in compiled(_DOMAIN + ending).finditer(text):
         at = domain.start()
         before = text[max(at - _MAILBOX_BYTES_MAX, 0) : at]
         mailbox = compiled(_REVERSED_MAILBOX).match(before[::-1])

@@ -12,7 +12,12 @@ from millstream.record.reserved_headers import (
 )
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.table import ALIASES
-from millstream_server.logs.masking.binary import is_binary_header, is_binary_key, is_binary_value
+from millstream_server.logs.masking.binary import (
+    CONTROL_BYTES,
+    is_binary_header,
+    is_binary_key,
+    is_binary_value,
+)
 from millstream_server.logs.masking.celery_envelopes import outside_reserved_members
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import Finding, findings_at, replaced
@@ -28,7 +33,7 @@ _KEY_FIELD = "key"
 _HEADER_PREFIX = b"headers."
 # A replacement can turn its neighbour into a secret, as in 4111111111111111ann@example.com.
 _PASSES_MAX = 8
-_NOT_PLAIN = b"\0\x1b\\%"
+_NOT_PLAIN = CONTROL_BYTES + b"\x1b\\%"
 
 
 class RawRecord(NamedTuple):
@@ -212,7 +217,7 @@ def with_binary_parts(sent: RawRecord, masked: RawRecord, *, is_log_topic: bool)
 
 
 def _is_plain(text: bytes) -> bool:
-    """True if a text certainly has no JSON, no escape and no zero byte."""
+    """True if a text certainly has no JSON, no escape and no control byte."""
     if len(text.translate(None, _NOT_PLAIN)) < len(text) or b"#0" in text:
         return False
     return not may_have_json(text)

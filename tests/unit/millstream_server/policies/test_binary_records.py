@@ -69,6 +69,17 @@ def test_a_schemas_prefix_is_binary_even_in_a_log_topic(schema_id):
     assert is_binary(b"\0" + schema_id.to_bytes(4) + b'{"a":1}', is_log_topic=True)
 
 
+@pytest.mark.parametrize("start", [AVRO[:-2], PROTOBUF[6:-3]], ids=["Avro", "bare Protobuf"])
+def test_an_address_is_found_whatever_length_or_tag_follows_it(store, start):
+    for byte in b"\x10 028BJ_z\xc2":
+        assert store((None, start + b"%c\x05Order" % byte, [])) == "rejected"
+
+
+def test_a_digit_continues_a_host_name_in_text_next_to_a_binary_value(store):
+    record = b"\x01ann@example.com", b"root@db.dc1", []
+    assert store(record, passes=True) == ("passed", record)
+
+
 @pytest.mark.parametrize("is_log_topic", [False, True])
 @pytest.mark.parametrize("record", BINARY_RECORDS.values(), ids=BINARY_RECORDS)
 def test_a_match_in_a_binary_part_rejects_or_passes_the_record(store, record, is_log_topic):
