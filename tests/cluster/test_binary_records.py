@@ -18,6 +18,7 @@ from kafka.errors import InvalidRecordError
 
 from millstream import (
     Admin,
+    Consumer,
     DeadLetterError,
     NewTopic,
     Policy,
@@ -314,3 +315,18 @@ def test_a_rejected_dead_letter_is_withheld_and_a_retry_sends_its_original(admin
         admin.retry_dead_letters(topic)
     job, _ = fail_jobs(client, topic, topic, 2)
     assert (job.value, dict(job.headers)["blob"]) == (AVRO, b"\1")
+
+
+def test_retries_that_stop_at_a_rejected_letter_send_no_later_letter_again(admin, client, topic):
+    admin.apply_policies([Policy("emails", topic, mask="email", pass_binary=True)])
+    with Producer(**client) as producer:
+        producer.send_many(topic, [b"first", AVRO, b"last"])
+    fail_jobs(client, topic, topic, 3)
+    admin.apply_policies([Policy("emails", topic, mask="email")])
+    with pytest.raises(DeadLetterError, match="sends 1 of the later letters again"):
+        admin.retry_dead_letters(topic)
+    with pytest.raises(DeadLetterError, match=r"--pass-binary`$"):
+        admin.retry_dead_letters(topic)
+    place = TopicPartition(topic, 0)
+    with Consumer(**client) as consumer:
+        assert consumer.end_offsets([place]) == {place: 5}

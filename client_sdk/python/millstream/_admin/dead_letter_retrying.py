@@ -80,7 +80,11 @@ async def _send(
 async def _first_failure(
     reader: DeadLetterReader, producer: AsyncProducer, queue: QueueInfo, letters: list[DeadLetter]
 ) -> tuple[int, str] | None:
-    """Send copies and wait for them. Returns the index of the first that failed, and the reason."""
+    """Send copies and wait for them. Returns the index of the first that failed, and the reason.
+
+    The first letter is sent alone. An earlier retry may have stopped at it, and every further
+    attempt would otherwise duplicate the letters after it.
+    """
     receipts, failure = [], None
     for index, letter in enumerate(letters):
         topic = letter.source_topic
@@ -93,13 +97,17 @@ async def _first_failure(
             record = job.record
             headers = [*job.headers, (queue_headers.ONLY_GROUP, queue.group_id.encode())]
             receipts.append(await producer.send(topic, record.value, record.key, headers))
+            if not index:
+                await producer.flush()
+                await receipts[0]
         except MillstreamError as error:
             failure = index, error.message
             break
     await producer.flush()
-    for index, receipt in enumerate(receipts):
-        try:
-            await receipt
-        except MillstreamError as error:
-            return index, error.message
+    errors = [receipt.exception() for receipt in receipts]
+    for index, refusal in enumerate(errors):
+        if refusal is not None:
+            sent = errors[index:].count(None)
+            repeats = f"; the next retry sends {sent} of the later letters again" if sent else ""
+            return index, refusal.message + repeats
     return failure
