@@ -179,7 +179,7 @@ class Brokers:
             view=SimpleNamespace(image=Image(version=0, controller_epoch=0), node_epoch=0),
             app=SimpleNamespace(
                 replicas=SimpleNamespace(
-                    by_key={(TOPIC_ID, 0): SimpleNamespace(state=state, log=log)}
+                    by_key={(TOPIC_ID, 0): SimpleNamespace(state=state, log=log, staleness=None)}
                 ),
                 directory=SimpleNamespace(recovery=recovery),
             ),
