@@ -10,11 +10,11 @@ As in confluent-kafka, messages have accessor methods (``msg.value()``), errors 
 ``KafkaException``. Statistics are not supported.
 """
 
+import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import fields
-from threading import get_ident
 from typing import Any, Self
 
 import millstream
@@ -273,7 +273,7 @@ class Producer:
             try:
                 tell(failure, Message(_Sent(value, key, headers, place), failure))
             except Exception as raised:
-                if self._callback_errors.setdefault(get_ident(), raised) is not raised:
+                if self._callback_errors.setdefault(threading.get_ident(), raised) is not raised:
                     raise  # The client logs it.
 
         with _as_kafka():
@@ -295,7 +295,8 @@ class Producer:
 
     def _raise_callback_error(self) -> None:
         """A program may rely on this exception, so as not to commit the input of a lost record."""
-        if self._callback_errors and (error := self._callback_errors.pop(get_ident(), None)):
+        errors = self._callback_errors
+        if errors and (error := errors.pop(threading.get_ident(), None)):
             raise error
 
     def flush(self, timeout: float = -1) -> int:
@@ -387,8 +388,13 @@ class _Listener:
 
     def _notify(self, name: str, places: Sequence[_Place]) -> None:
         function = self._functions.get(name)
-        if function is not None:
+        if function is None:
+            return
+        self._consumer._arriving = frozenset(places if name == "on_assign" else ())
+        try:
             function(self._consumer, [TopicPartition(*place) for place in places])
+        finally:
+            self._consumer._arriving = None
 
     def on_assign(self, places: Sequence[_Place]) -> None:
         """Call the application's ``on_assign`` callback."""
@@ -409,6 +415,8 @@ class Consumer:
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         self._settings = _settings_of(config, more)
         own = dict(self._settings)
+        # During a rebalance callback, the partitions that the group is adding. Otherwise None.
+        self._arriving: frozenset[_Place] | None = None
         # If this is false, only the offsets passed to `store_offsets` are committed.
         self._stores_offsets = not _is_true(own.pop("enable.auto.offset.store", True))
         is_automatic = _is_true(own.get("enable.auto.commit", True))
@@ -443,16 +451,38 @@ class Consumer:
             self._client.unsubscribe()
 
     def assign(self, partitions: Sequence[TopicPartition]) -> None:
-        """Read exactly these partitions, starting at their offsets if those are set."""
+        """Read exactly these partitions, starting at their offsets if those are set.
+
+        In ``on_assign``, the group has already chosen the partitions, and the omitted ones are
+        paused.
+        """
+        self._assign([partition.place for partition in partitions], partitions)
+
+    def incremental_assign(self, partitions: Sequence[TopicPartition]) -> None:
+        """Like ``assign``, but keep the current partitions."""
+        kept = self._client.assignment()
+        self._assign([*kept, *(partition.place for partition in partitions)], partitions)
+
+    def _assign(self, places: Sequence[_Place], starts: Sequence[TopicPartition]) -> None:
         with _as_kafka():
-            self._client.assign([partition.place for partition in partitions])
-        for partition in partitions:
+            if self._arriving is None:
+                self._client.assign(places)
+            elif omitted := self._arriving.difference(places):
+                self._client.pause(*omitted)
+        for partition in starts:
             if partition.offset != OFFSET_INVALID:
                 self.seek(partition)
 
     def unassign(self) -> None:
-        """Remove the manual assignment."""
-        self.unsubscribe()
+        """Remove the manual assignment. In ``on_revoke``, the group removes the partitions."""
+        if self._arriving is None:
+            self.unsubscribe()
+
+    def incremental_unassign(self, partitions: Sequence[TopicPartition]) -> None:
+        """Like ``unassign``, but only for these partitions."""
+        if self._arriving is None:
+            removed = {partition.place for partition in partitions}
+            self._assign([place for place in self._client.assignment() if place not in removed], ())
 
     def assignment(self) -> list[TopicPartition]:
         """Return the partitions that are assigned to the consumer."""

@@ -517,3 +517,48 @@ def test_an_exception_in_confluents_with_block_leaves_the_last_record_uncommitte
         consumer.poll(LIMIT_S)
         raise RuntimeError
     assert orders.committed() == 1
+
+
+@pytest.mark.parametrize("prefix", ["", "incremental_"])
+def test_confluents_rebalance_callbacks_can_assign_and_unassign(orders, prefix):
+    def on_assign(consumer, partitions):
+        for partition in partitions:
+            partition.offset = 2
+        getattr(consumer, f"{prefix}assign")(partitions)
+
+    def on_revoke(consumer, partitions):
+        revoked.extend(partitions)
+        consumer.incremental_unassign(partitions) if prefix else consumer.unassign()
+
+    revoked = []
+    orders.fill(3)
+    with orders.confluent_consumer() as consumer:
+        consumer.subscribe([orders.name], on_assign=on_assign, on_revoke=on_revoke)
+        assert consumer.poll(LIMIT_S).offset() == 2
+        with orders.consumer() as other:
+            wait_until(lambda: (consumer.poll(0.02), other.poll(0.02), revoked)[-1])
+        wait_until(lambda: (consumer.poll(0.02), len(consumer.assignment()) == 2)[-1])
+
+
+def test_confluents_on_assign_pauses_the_partitions_that_it_omits(orders):
+    orders.fill(1)
+    orders.fill(1, partition=1)
+    second = confluent.TopicPartition(orders.name, 1)
+    with orders.confluent_consumer() as consumer:
+        consumer.subscribe([orders.name], on_assign=lambda own, _: own.assign([second]))
+        assert consumer.poll(LIMIT_S).partition() == 1
+        assert consumer.poll(0.1) is None
+
+
+def test_confluents_incremental_calls_keep_the_positions_of_the_other_partitions(orders):
+    orders.fill(2)
+    first, second = (confluent.TopicPartition(orders.name, number, 0) for number in range(2))
+    with orders.confluent_consumer() as consumer:
+        consumer.unsubscribe()
+        consumer.incremental_assign([first])
+        assert consumer.poll(LIMIT_S).offset() == 0
+        consumer.incremental_assign([second])
+        assert len(consumer.assignment()) == 2
+        consumer.incremental_unassign([second])
+        assert [partition.partition for partition in consumer.assignment()] == [0]
+        assert consumer.poll(LIMIT_S).offset() == 1
