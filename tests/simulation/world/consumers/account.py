@@ -1,4 +1,4 @@
-"""Follows one consumer's positions from its program's calls, by the contract in ``groups.md``.
+"""Follows one consumer's positions from its program's calls, by the consumer's contract.
 
 The account tells the ledger which commits are allowed or due, and checks each delivery
 (invariant 65, delivery):
