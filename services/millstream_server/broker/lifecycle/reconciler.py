@@ -491,7 +491,8 @@ class Reconciler:
             # An unclean election has ended this replica's catch-up. New records get those offsets.
             lower = partial(log.cleaner.set_horizon, log.end_offset)
             await run_on_writer(self._context.writer, log, lower)
-        if state.possible_loss and log.config.compacted:
+        # In page-cache mode, the followers would replace synced records with unsynced copies.
+        if state.possible_loss and log.config.compacted and own.fsync:
             note = partial(log.cleaner.set_loss_epoch, state.leader_epoch)
             await run_on_writer(self._context.writer, log, note)
         ends = log.end_offset, log.synced_end_offset

@@ -165,6 +165,18 @@ async def test_a_log_from_before_the_loss_epoch_is_replaced_once_unless_it_is_el
     assert set_aside(follower, "logs") == folders
 
 
+@pytest.mark.parametrize(("flush_mode", "loss_epoch"), [("fsync", 2), ("page_cache", 0)])
+async def test_logs_are_replaced_after_a_loss_only_if_followers_sync_before_they_join_the_isr(
+    start_broker, metadata, flush_mode, loss_epoch
+):
+    metadata.create_topic("users", [2], COMPACTED, replicas=[(1, 2)])
+    metadata.change_partition("users", 0, flush_mode=flush_mode)
+    elect_uncleanly(metadata, 1)
+    leader = await start_broker(1)
+    await leader.until_leading("users")
+    assert leader.replica("users").log.cleaner.checkpoint.loss_epoch == loss_epoch
+
+
 async def begin_catch_up(leader, metadata, horizon: int) -> None:
     """Let a follower outside the ISR replicate one record from a leader with this horizon."""
     metadata.change_partition("logs", 0, leader_epoch=2, isr=(2,))
