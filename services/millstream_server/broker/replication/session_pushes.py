@@ -172,7 +172,8 @@ class FollowerCursor(PushedPartition):
         """Return an entry with the high watermark and the log start offset, but no records."""
         producers = self._producers() if self.is_new and self.transfer.next_offset else b""
         compacted = self.replica.log.cleaner.checkpoint
-        return progress_entry(self.key, self.transfer, *self.take_progress(), producers, compacted)
+        progress = self.take_progress()
+        return progress_entry(self.key, self.transfer, *progress, producers, compacted=compacted)
 
     def _producers(self) -> bytes:
         """Return a snapshot of the producer state if the earlier records are not on this disk, so
