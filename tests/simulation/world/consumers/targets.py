@@ -1,4 +1,4 @@
-"""What a program knows about a position, which is not always an exact offset."""
+"""The position that a program expects, which is not always an exact offset."""
 
 import sys
 from collections.abc import Collection, Iterable
