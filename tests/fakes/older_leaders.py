@@ -21,7 +21,7 @@ def send_no_horizon(patch: pytest.MonkeyPatch) -> None:
     for name in ("push_entry", "progress_entry"):
         encode = getattr(session_pushes, name)
 
-        def without_horizon(*arguments, compacted, encode=encode, **others):
+        def without_horizon(*arguments, compaction_horizon, encode=encode, **others):
             return encode(*arguments, **others)
 
         patch.setattr(session_pushes, name, without_horizon)

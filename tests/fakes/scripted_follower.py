@@ -111,6 +111,7 @@ class ScriptedFollower:
         synced: int | None = None,
         partition: int = 0,
         partition_epoch: int = 0,
+        loss_epoch: int | None = None,
     ) -> int:
         """Begin to replicate, and return the round."""
         self.rounds += 1
@@ -121,7 +122,10 @@ class ScriptedFollower:
             end_offset=end,
             synced_end_offset=end if synced is None else synced,
             begin=pb.FollowerBegin(
-                round=self.rounds, last_epoch=last_epoch, partition_epoch=partition_epoch
+                round=self.rounds,
+                last_epoch=last_epoch,
+                partition_epoch=partition_epoch,
+                loss_epoch=loss_epoch,
             ),
         )
         await self.say(TAIL, positions=[position])

@@ -683,9 +683,7 @@ class _Schedule:
                     compacted[key].append((machine, replica))
         for key, replicas in compacted.items():
             is_intact = key not in self._invariants.excused
-            # After a loss in page-cache mode, the followers keep their logs.
-            must_agree = is_intact or all(replica.state.fsync for _, replica in replicas)
-            if must_agree and not self._plan.programs:
+            if not self._plan.programs:
                 for text in differing_keys(replicas):
                     raise Violation("replicas-differ-in-key", f"{self._name_of(key)}: {text}")
             own = sends[self._name_of(key)]

@@ -196,6 +196,7 @@ class FollowerBegin(_message.Message):
     LAST_EPOCH_FIELD_NUMBER: _builtins.int
     PARTITION_EPOCH_FIELD_NUMBER: _builtins.int
     COPIES_SEALED_FROM_FIELD_NUMBER: _builtins.int
+    LOSS_EPOCH_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """Number of this start of the partition within the session. Every push echoes it, so that the follower can discard older pushes."""
     last_epoch: _builtins.int
@@ -204,6 +205,8 @@ class FollowerBegin(_message.Message):
     """Partition epoch that the follower knew at the start. The follower may join the ISR only in that epoch."""
     copies_sealed_from: _builtins.int
     """The follower copies the files of the sealed segments that begin at or above this offset. Unset: it needs their batches."""
+    loss_epoch: _builtins.int
+    """Loss epoch of the follower's log. Unset: the follower runs release 0.6.0 or older, which has no loss epochs."""
     def __init__(
         self,
         *,
@@ -211,19 +214,24 @@ class FollowerBegin(_message.Message):
         last_epoch: _builtins.int | None = ...,
         partition_epoch: _builtins.int = ...,
         copies_sealed_from: _builtins.int | None = ...,
+        loss_epoch: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from", "_last_epoch", b"_last_epoch", "copies_sealed_from", b"copies_sealed_from", "last_epoch", b"last_epoch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from", "_last_epoch", b"_last_epoch", "_loss_epoch", b"_loss_epoch", "copies_sealed_from", b"copies_sealed_from", "last_epoch", b"last_epoch", "loss_epoch", b"loss_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from", "_last_epoch", b"_last_epoch", "copies_sealed_from", b"copies_sealed_from", "last_epoch", b"last_epoch", "partition_epoch", b"partition_epoch", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from", "_last_epoch", b"_last_epoch", "_loss_epoch", b"_loss_epoch", "copies_sealed_from", b"copies_sealed_from", "last_epoch", b"last_epoch", "loss_epoch", b"loss_epoch", "partition_epoch", b"partition_epoch", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__copies_sealed_from: _TypeAlias = _typing.Literal["copies_sealed_from"]  # noqa: Y015
     _WhichOneofArgType__copies_sealed_from: _TypeAlias = _typing.Literal["_copies_sealed_from", b"_copies_sealed_from"]  # noqa: Y015
     _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
     _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
+    _WhichOneofReturnType__loss_epoch: _TypeAlias = _typing.Literal["loss_epoch"]  # noqa: Y015
+    _WhichOneofArgType__loss_epoch: _TypeAlias = _typing.Literal["_loss_epoch", b"_loss_epoch"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__copies_sealed_from) -> _WhichOneofReturnType__copies_sealed_from | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_epoch) -> _WhichOneofReturnType__last_epoch | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__loss_epoch) -> _WhichOneofReturnType__loss_epoch | None: ...
 
 Global___FollowerBegin: _TypeAlias = FollowerBegin  # noqa: Y015
 
@@ -345,8 +353,8 @@ class ReplicatedPartition(_message.Message):
     sealed segments and high watermarks. A follower that may need one of them must replace its log.
     """
     loss_epoch: _builtins.int
-    """Leader epoch of the latest election that may have lost committed records of this compacted partition, or 0. Sent with the horizon
-    and with `divergence`. A follower whose log is older must replace it.
+    """Leader epoch of the latest election that may have lost committed records of this compacted partition. Sent alone, in response to a
+    `begin` with a lower loss epoch. The follower must store it or replace its log, and begin again.
     """
     @_builtins.property
     def divergence(self) -> Global___ReplicaDivergence:

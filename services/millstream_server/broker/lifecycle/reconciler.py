@@ -491,8 +491,9 @@ class Reconciler:
             # An unclean election has ended this replica's catch-up. New records get those offsets.
             lower = partial(log.cleaner.set_horizon, log.end_offset)
             await run_on_writer(self._context.writer, log, lower)
-        # In page-cache mode, the followers would replace synced records with unsynced copies.
-        if state.possible_loss and log.config.compacted and own.fsync:
+        if state.possible_loss and log.config.compacted:
+            # The followers will set their logs aside, so this log may be the only one.
+            await run_on_writer(self._context.writer, log, log.flush)
             note = partial(log.cleaner.set_loss_epoch, state.leader_epoch)
             await run_on_writer(self._context.writer, log, note)
         ends = log.end_offset, log.synced_end_offset

@@ -12,9 +12,9 @@ the round, and the next round starts from the log end offset. The phases are::
 If the log ends where a sealed segment of the leader begins, the leader ends the round. The follower
 copies the segment's files while it rests, and receives batches only if the files are unusable.
 
-Every push names the leader's compaction horizon and loss epoch. If this log may need a tombstone or
-a marker below that offset, or is older than that epoch, it is stale, and the reconciler replaces it
-with an empty one.
+Every push names the leader's compaction horizon. If this log may need a tombstone or a marker below
+that offset, it is stale, and the reconciler replaces it with an empty one. So is a log that is
+older than the leader's loss epoch, which the leader names instead of accepting the round.
 
 A leader of release 0.6.0 sends no horizon, and the horizon does not cover a transaction whose
 records were deleted. So if a merged batch arrives while a transaction from before this leader epoch
@@ -82,6 +82,17 @@ _EPOCH_REASONS = frozenset(
 _COPY_RETRY_REASONS = _EPOCH_REASONS | {Reason.OFFSET_NOT_AVAILABLE, Reason.DISK_FULL}
 
 
+def _counts_only_synced(replica: Replica) -> bool:
+    """Return True if the leader must count only the synced records of this follower.
+
+    A compacted log outside the ISR may have replaced a stale one, whose records were synced. In
+    page-cache mode too, it must not become eligible with an unsynced copy of them.
+    """
+    state = replica.state
+    is_joining = state.node_id not in state.in_sync.committed
+    return state.fsync or (is_joining and replica.log.config.compacted)
+
+
 class Phase(enum.Enum):
     """Whether a followed partition is waiting, replicating or truncating."""
 
@@ -128,7 +139,7 @@ class FollowedPartition:
         self._begun_at = 0
         self._context = context
         self._bulk_writes = bulk_writes
-        self._fsync = replica.state.fsync
+        self._syncs = _counts_only_synced(replica)
         self._log = replica.log
         self._session: LeaderSession | None = None
         # Increases whenever the results of pending work become obsolete: when a session starts,
@@ -179,11 +190,11 @@ class FollowedPartition:
         self._rest()
 
     def mode_may_have_changed(self) -> None:
-        """Handle a change of the flush mode to fsync. Earlier writes must then be synced and
-        reported, or the leader never counts them (invariant 10, the high watermark)."""
-        before = self._fsync
-        self._fsync = self.replica.state.fsync
-        if before or not self._fsync:
+        """Sync and report the earlier writes if only synced records count from now on. Otherwise
+        the leader never counts them (invariant 10, the high watermark)."""
+        before = self._syncs
+        self._syncs = _counts_only_synced(self.replica)
+        if before or not self._syncs:
             return
 
         def synced(_: object, error: StorageError | None) -> None:
@@ -222,7 +233,11 @@ class FollowedPartition:
     ) -> None:
         """Add the next report for the leader, unless nothing has changed since the last one."""
         log = self._log
-        offsets = (log.start_offset, log.written_end_offset, log.synced_end_offset)
+        synced_end = log.synced_end_offset
+        # In page-cache mode, the leader counts the written end offset.
+        hides_unsynced = self._syncs and not (self.replica.state.fsync or self._begin_due)
+        end = synced_end if hides_unsynced else log.written_end_offset
+        offsets = (log.start_offset, end, synced_end)
         if self.phase is not _BEGUN or (offsets == self._reported and not self._begin_due):
             return
         self._reported = offsets
@@ -238,6 +253,7 @@ class FollowedPartition:
                 last_epoch=log.epochs.latest,
                 partition_epoch=self._begun_at,
                 copies_sealed_from=self._copies_from,
+                loss_epoch=log.cleaner.checkpoint.loss_epoch,
             )
             position.begin.CopyFrom(begin)
 
@@ -261,11 +277,11 @@ class FollowedPartition:
             if not self._ended(generation, error):
                 self._round_begins(self._session)
 
-        behind = self.replica.state.fsync and log.synced_end_offset < log.end_offset
+        behind = self._syncs and log.synced_end_offset < log.end_offset
         if log.in_flight or self._context.writer.has_jobs(log) or behind:
             # Wait for pending jobs, since a truncation for an earlier leader would lower the log
-            # end offset after it was reported. In fsync mode, also sync any earlier writes, or the
-            # leader never counts them.
+            # end offset after it was reported. Also sync any earlier writes that the leader would
+            # otherwise never count.
             self._context.writer.run(log, log.flush if behind else lambda: None, settled)
         else:
             self._round_begins(self._session)
@@ -316,8 +332,7 @@ class FollowedPartition:
             # The leader's image or this broker's is behind. Only the image determines the leader.
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_MS / 1000)
-        elif push.loss_epoch > self._log.cleaner.checkpoint.loss_epoch:
-            lane.give_back(size)
+        elif not size and push.loss_epoch:
             self._take_loss_epoch(push.loss_epoch)
         elif not size and push.HasField("divergence"):
             self._truncate(push.divergence)
@@ -351,10 +366,9 @@ class FollowedPartition:
         neither bring back the values that they replaced, nor remove those that they deleted.
         """
         log = self._log
-        state = self._context.cluster.image.partition(*self.key)
-        # Such a replica has caught up since the election, with a release that had no loss epoch.
-        is_eligible = state is not None and self.replica.state.node_id in (*state.isr, *state.elr)
-        if is_eligible or log.local_start_offset == self._end:
+        state = self.replica.state
+        # An eligible replica has caught up since the election, with a release without loss epochs.
+        if state.node_id in state.complete or log.local_start_offset == self._end:
             self._run_truncation(partial(log.cleaner.set_loss_epoch, epoch))
         else:
             reason = f"the election of leader epoch {epoch} may have lost compacted records"
@@ -517,7 +531,7 @@ class FollowedPartition:
             if run.end_offset < self._leader_high_watermark and self._should_wait_for_sealing():
                 self._wait_for_sealing()
                 return
-            in_bulk = lane.bulk and self._fsync
+            in_bulk = lane.bulk and self._syncs
             if in_bulk and not bulk.has_turn(self._stage):
                 return
             try:
@@ -527,7 +541,9 @@ class FollowedPartition:
                     and all(is_marker(batch.header) for batch in run.batches)
                 )
                 self._context.disk.reserve_space(size, self.replica.state, essential=essential)
-                staged = log.stage_as_follower(run.batches, begins_segment=run.begins_segment)
+                staged = log.stage_as_follower(
+                    run.batches, begins_segment=run.begins_segment, sync=self._syncs
+                )
             except StorageError as error:
                 self._storage_failed(error)
                 return

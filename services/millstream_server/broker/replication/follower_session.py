@@ -23,6 +23,7 @@ from millstream_server.broker.replication.leader_wire import (
     divergence_entry,
     error_entry,
     evicted_entry,
+    loss_epoch_entry,
 )
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.session_pushes import (
@@ -214,6 +215,14 @@ class FollowerSession:
                 Reason.INVALID_REQUEST,
                 f"synced_end_offset: {synced_end} is greater than end_offset {end}",
             )
+        loss_epoch = replica.log.cleaner.checkpoint.loss_epoch
+        if position.begin.HasField("loss_epoch") and position.begin.loss_epoch < loss_epoch:
+            # The follower may replace this log, so it must not join the ISR on its basis.
+            self._notices.append(
+                loss_epoch_entry(key, position.begin.round, state.leader_epoch, loss_epoch)
+            )
+            self._tail.wake()
+            return
         log = LeaderLog(replica.log.epochs, replica.log.start_offset, state.written_end_offset)
         complete = self.follower_id in state.complete
         found = divergence_of(last_epoch, end, log, complete=complete)
@@ -227,7 +236,6 @@ class FollowerSession:
                     found,
                     state.high_watermark,
                     log.start_offset,
-                    replica.log.cleaner.checkpoint.loss_epoch,
                 )
             )
             self._tail.wake()

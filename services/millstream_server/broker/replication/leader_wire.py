@@ -9,10 +9,6 @@ from millstream.record.wire import encode_varint
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replication.transfers import Transfer
-from millstream_server.storage.checkpoints.compaction_checkpoint import (
-    NOT_COMPACTED,
-    CompactionCheckpoint,
-)
 from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.evicted import EvictedPart
 
@@ -28,7 +24,7 @@ def progress_entry(
     high_watermark: int,
     log_start_offset: int,
     producers: bytes = b"",
-    compacted: CompactionCheckpoint = NOT_COMPACTED,
+    compaction_horizon: int = 0,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the high watermark and the log start offset, but without records."""
     return _entry(
@@ -41,8 +37,7 @@ def progress_entry(
             log_start_offset=log_start_offset,
             previous_offset=transfer.next_offset,
             producers=producers,
-            compaction_horizon=compacted.horizon,
-            loss_epoch=compacted.loss_epoch,
+            compaction_horizon=compaction_horizon,
         ).SerializeToString()
     )
 
@@ -57,7 +52,7 @@ def push_entry(
     producers: bytes = b"",
     archived_end_offset: int = 0,
     begins_segment: bool = False,
-    compacted: CompactionCheckpoint = NOT_COMPACTED,
+    compaction_horizon: int = 0,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the records that start at ``transfer.next_offset``."""
     header = pb.ReplicatedPartition(
@@ -72,8 +67,7 @@ def push_entry(
         archived_end_offset=archived_end_offset,
         producers=producers,
         begins_segment=begins_segment,
-        compaction_horizon=compacted.horizon,
-        loss_epoch=compacted.loss_epoch,
+        compaction_horizon=compaction_horizon,
     ).SerializeToString()
     size = encode_varint(len(frames))
     length = len(header) + 1 + len(size) + len(frames)
@@ -96,7 +90,6 @@ def divergence_entry(
     found: EpochEnd,
     high_watermark: int,
     log_start_offset: int,
-    loss_epoch: int,
 ) -> tuple[bytes, ...]:
     """Encode an entry that says where the follower's log diverges from the leader's."""
     return _entry(
@@ -108,6 +101,20 @@ def divergence_entry(
             high_watermark=high_watermark,
             log_start_offset=log_start_offset,
             divergence=pb.ReplicaDivergence(epoch=found.epoch, end_offset=found.end_offset),
+        ).SerializeToString()
+    )
+
+
+def loss_epoch_entry(
+    key: Key, round_number: int, leader_epoch: int, loss_epoch: int
+) -> tuple[bytes, ...]:
+    """Encode an entry that says that the follower's log is older than the leader's loss epoch."""
+    return _entry(
+        pb.ReplicatedPartition(
+            topic_id=key[0],
+            partition=key[1],
+            leader_epoch=leader_epoch,
+            round=round_number,
             loss_epoch=loss_epoch,
         ).SerializeToString()
     )

@@ -136,7 +136,7 @@ class FollowerCursor(PushedPartition):
             archived,
             begins_segment=begins_segment,
             # Taken after the read, so it covers any compaction that has changed these records.
-            compacted=log.cleaner.checkpoint,
+            compaction_horizon=log.cleaner.checkpoint.horizon,
         )
         transfer.pushed(run.next_offset)
         self.is_new = False
@@ -163,7 +163,6 @@ class FollowerCursor(PushedPartition):
                 archived_end_offset=archived_end(self._pushes.context, self.replica),
                 sealed_end_offset=segment.name.end_offset,
                 compaction_horizon=log.cleaner.checkpoint.horizon,
-                loss_epoch=log.cleaner.checkpoint.loss_epoch,
             )
             self.session.offer_segment(self, sealed_entry(self.key, transfer, offer))
         return True
@@ -171,9 +170,10 @@ class FollowerCursor(PushedPartition):
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
         producers = self._producers() if self.is_new and self.transfer.next_offset else b""
-        compacted = self.replica.log.cleaner.checkpoint
-        progress = self.take_progress()
-        return progress_entry(self.key, self.transfer, *progress, producers, compacted=compacted)
+        horizon = self.replica.log.cleaner.checkpoint.horizon
+        return progress_entry(
+            self.key, self.transfer, *self.take_progress(), producers, compaction_horizon=horizon
+        )
 
     def _producers(self) -> bytes:
         """Return a snapshot of the producer state if the earlier records are not on this disk, so

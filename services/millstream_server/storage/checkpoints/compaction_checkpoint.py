@@ -78,12 +78,8 @@ class CompactionCheckpoint(Struct, frozen=True):
 NOT_COMPACTED = CompactionCheckpoint()
 
 
-def read_compacted(files: Files, folder: str, rewritten_end: int) -> CompactionCheckpoint:
-    """Read a log's compaction checkpoint. Raises OSError.
-
-    If the file is corrupt, the log counts as uncompacted, and its horizon is ``rewritten_end``, the
-    end offset of the last segment that a compaction has rewritten.
-    """
+def read_compacted(files: Files, folder: str) -> CompactionCheckpoint | None:
+    """Read a log's compaction checkpoint. Return None if the file is corrupt. Raises OSError."""
     try:
         payload = read_checkpoint(files, f"{folder}/{COMPACTED_FILE}")
         if payload is None:
@@ -96,7 +92,14 @@ def read_compacted(files: Files, folder: str, rewritten_end: int) -> CompactionC
         return CompactionCheckpoint(end_offset, tuple(rounds), has_tombstones, horizon, loss_epoch)
     except (CorruptCheckpointError, ValueError, KeyError, TypeError):
         _log.warning("compaction checkpoint is corrupt, compacting the log again", folder=folder)
-        return CompactionCheckpoint(horizon=rewritten_end)
+        return None
+
+
+def in_place_of_corrupt(end_offset: int, latest_epoch: int) -> CompactionCheckpoint:
+    """Return the checkpoint for a log whose own is corrupt. It assumes the worst: that any
+    tombstone may be missing, and that the latest election has lost records. If this replica leads,
+    the followers outside the ISR therefore replace their logs."""
+    return CompactionCheckpoint(horizon=end_offset, loss_epoch=latest_epoch)
 
 
 def write_compacted(files: Files, folder: str, checkpoint: CompactionCheckpoint) -> None:

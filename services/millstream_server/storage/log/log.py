@@ -88,8 +88,8 @@ class Log(LogFiles):
         self.producers = producers
         # The transactions that hold back the last stable offset, as of ``end_offset``.
         self.unstable = UnstableTransactions(producers)
-        # The offset after the last staged marker. The log is synced up to here in every flush mode.
-        self._marker_end = 0
+        # The log is synced up to here in every flush mode, for example up to the last marker.
+        self._must_sync_end = 0
         # The number of staged appends that have neither completed nor failed. Used on the event
         # loop.
         self.in_flight = 0
@@ -201,15 +201,19 @@ class Log(LogFiles):
         return self._stage(batches, leader_epoch, append_timestamp_ms)
 
     def stage_as_follower(
-        self, batches: Sequence[IncomingBatch], *, begins_segment: bool = False
+        self, batches: Sequence[IncomingBatch], *, begins_segment: bool = False, sync: bool = False
     ) -> StagedAppend:
         """Stage replicated batches of one leader epoch, as returned by ``follower.take_frames``.
 
-        The batches keep the leader's offsets. Raises StaleEpochError if their epoch is not the
-        latest epoch of this log, MalformedAppendError if they do not begin at the log end offset,
-        LogBusyError, and the log's ``failure``.
+        The batches keep the leader's offsets. With ``sync``, they are synced in every flush mode.
+        Raises StaleEpochError if their epoch is not the latest epoch of this log,
+        MalformedAppendError if they do not begin at the log end offset, LogBusyError, and the log's
+        ``failure``.
         """
-        return self._stage(batches, batches[0].header.leader_epoch, None, begins_segment)
+        staged = self._stage(batches, batches[0].header.leader_epoch, None, begins_segment)
+        if sync:
+            self._must_sync_end = staged.end_offset
+        return staged
 
     def _stage(
         self,
@@ -293,7 +297,7 @@ class Log(LogFiles):
         self.unstable.note(producer, base_offset)
         if not is_marker(header):
             return None
-        self._marker_end = base_offset + 1
+        self._must_sync_end = base_offset + 1
         return aborted_by(header, producer)
 
     def trim_producers(self) -> None:
@@ -318,7 +322,7 @@ class Log(LogFiles):
         """Return True if an append that ends at this offset must be synced before it completes. Any
         thread may call this."""
         config = self.config
-        if config.flush_mode is _FSYNC or self._marker_end > self.synced_end_offset:
+        if config.flush_mode is _FSYNC or self._must_sync_end > self.synced_end_offset:
             return True
         return (
             config.flush_messages is not None
@@ -333,7 +337,7 @@ class Log(LogFiles):
         self._trimmed_at = 0
         self._recent = {}
         self.unstable = UnstableTransactions(self.producers)
-        self._marker_end = min(self._marker_end, self.end_offset)
+        self._must_sync_end = min(self._must_sync_end, self.end_offset)
         self.staged_format = 0
 
     # -- reading: any thread ----------------------------------------------------------------------

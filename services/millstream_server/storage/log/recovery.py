@@ -37,6 +37,8 @@ from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.checkpoints.compaction_checkpoint import (
     COMPACTED_FILE,
     NOT_COMPACTED,
+    CompactionCheckpoint,
+    in_place_of_corrupt,
     read_compacted,
     reset_compacted,
 )
@@ -146,7 +148,8 @@ class LogRecovery:
         self._end_offset = 0
         self._scanned_bytes = self._unreported_bytes = self._truncated_bytes = 0
         self._lost_tail = False
-        self._compacted = NOT_COMPACTED
+        # None if the checkpoint is corrupt.
+        self._compacted: CompactionCheckpoint | None = NOT_COMPACTED
 
     @property
     def _local_start(self) -> int:
@@ -187,7 +190,7 @@ class LogRecovery:
             self._epochs,
             self._replayed,
             corruption,
-            self._compacted,
+            self._compacted or in_place_of_corrupt(self._end_offset, self._epochs.latest or 0),
             self._evicted_end,
             evicted.newest_ms if evicted and evicted.end_offset >= self._evicted_end else None,
         )
@@ -209,8 +212,7 @@ class LogRecovery:
         if _OLD_EPOCHS_FILE in names:
             self._old_epochs_path = f"{self._folder}/{_OLD_EPOCHS_FILE}"
         if COMPACTED_FILE in names:
-            rewritten = (name.end_offset for name in segments if name.is_compacted)
-            self._compacted = read_compacted(self._files, self._folder, max(rewritten, default=0))
+            self._compacted = read_compacted(self._files, self._folder)
         if EVICTED_FILE in names:
             self._load_evicted(segments)
         marker = read_marker(self._files, self._folder) if MARKER_FILE in names else None
@@ -546,7 +548,7 @@ class LogRecovery:
             if segment.store.is_open:
                 segment.finish()
                 segment.store.retire()
-        if self._compacted.end_offset > self._end_offset:
+        if self._compacted is not None and self._compacted.end_offset > self._end_offset:
             self._compacted = reset_compacted(self._files, self._folder, self._compacted)
         active = self._segments[-1]
         active.take_plain_name()

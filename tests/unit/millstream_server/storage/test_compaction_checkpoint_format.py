@@ -38,7 +38,7 @@ def checkpoint_with(horizon: int, loss_epoch: int) -> CompactionCheckpoint:
 )
 def test_a_golden_compaction_checkpoint_is_read(files, name, horizon, loss_epoch):
     files.open(PATH, create=True).write(0, [(GOLDEN / name).read_bytes()])
-    assert read_compacted(files, FOLDER, 0) == checkpoint_with(horizon, loss_epoch)
+    assert read_compacted(files, FOLDER) == checkpoint_with(horizon, loss_epoch)
 
 
 def test_a_compaction_checkpoint_is_written_like_its_golden_file(files):

@@ -88,10 +88,11 @@ def test_a_checkpoint_of_release_0_6_0_has_its_horizon_at_its_end(appender):
     assert (checkpoint.horizon, checkpoint.loss_epoch) == (4, 0)
 
 
-def test_a_log_with_a_corrupt_checkpoint_has_its_horizon_above_the_removed_tombstones(appender):
-    compact(appender)
-    assert TOMBSTONE not in rows_of(appender.log)
-    appender.files.open(f"{appender.log.path}/compacted").write(0, [b"corrupt"])
+def test_a_log_with_a_corrupt_checkpoint_assumes_the_highest_horizon_and_loss_epoch(appender):
+    """No segment shows that its batches arrived compacted."""
+    log = appender.log
+    log.cleaner.set_horizon(3)
+    appender.files.open(f"{log.path}/compacted").write(0, [b"corrupt"])
     checkpoint = Appender(appender.files, config=CONFIG).log.cleaner.checkpoint
     assert checkpoint.end_offset == 0
-    assert TOMBSTONE[0] < checkpoint.horizon <= appender.log.cleaner.checkpoint.end_offset
+    assert (checkpoint.horizon, checkpoint.loss_epoch) == (log.end_offset, log.epochs.latest)

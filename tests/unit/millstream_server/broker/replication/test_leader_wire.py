@@ -55,13 +55,12 @@ def test_entries_of_all_kinds_share_a_message() -> None:
     push, news, parted, failed = parse(
         push_entry(KEY, transfer(9), 4, frames, 8, 2),
         progress_entry(KEY, transfer(9), 8, 2),
-        divergence_entry(KEY, 6, 5, EpochEnd(4, 7), 8, 2, loss_epoch=3),
+        divergence_entry(KEY, 6, 5, EpochEnd(4, 7), 8, 2),
         error_entry(KEY, 6, 5, ServiceError(Reason.NOT_LEADER, "no"), 2),
     ).partitions
     assert push.frames == frames
     assert (news.high_watermark, news.log_start_offset, news.frames) == (8, 2, b"")
     assert (parted.divergence.epoch, parted.divergence.end_offset, parted.round) == (4, 7, 6)
-    assert parted.loss_epoch == 3
     assert (Reason.of_number(failed.error), failed.message, failed.leader_epoch) == (
         "NOT_LEADER",
         "no",

@@ -217,6 +217,19 @@ async def test_rule_15_a_diverged_beginning_changes_nothing_of_the_follower(
         assert node.replica("logs").state.followers.ends[2] == 1
 
 
+@pytest.mark.parametrize(("loss_epoch", "counts"), [(0, False), (1, True), (None, True)])
+async def test_a_log_from_before_the_loss_epoch_does_not_count_because_it_may_be_replaced(
+    node: BrokerNode, loss_epoch: int | None, counts: bool
+) -> None:
+    topic_id = await topic(node)
+    replica = node.replica("logs")
+    replica.log.cleaner.set_loss_epoch(1)
+    async with follower(node) as copying:
+        await copying.begin(topic_id, loss_epoch=loss_epoch)
+        assert (await copying.next()).loss_epoch == (0 if counts else 1)
+        assert (2 in replica.state.followers.ends) == counts
+
+
 async def test_a_follower_behind_the_log_start_is_told_where_it_begins(node: BrokerNode) -> None:
     topic_id = await topic(node)
     producer = Producer(node, topic_id)

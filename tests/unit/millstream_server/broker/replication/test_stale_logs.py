@@ -165,16 +165,19 @@ async def test_a_log_from_before_the_loss_epoch_is_replaced_once_unless_it_is_el
     assert set_aside(follower, "logs") == folders
 
 
-@pytest.mark.parametrize(("flush_mode", "loss_epoch"), [("fsync", 2), ("page_cache", 0)])
-async def test_logs_are_replaced_after_a_loss_only_if_followers_sync_before_they_join_the_isr(
-    start_broker, metadata, flush_mode, loss_epoch
+async def test_logs_are_synced_before_they_count_after_a_loss_in_page_cache_mode(
+    start_broker, metadata
 ):
-    metadata.create_topic("users", [2], COMPACTED, replicas=[(1, 2)])
-    metadata.change_partition("users", 0, flush_mode=flush_mode)
-    elect_uncleanly(metadata, 1)
-    leader = await start_broker(1)
-    await leader.until_leading("users")
-    assert leader.replica("users").log.cleaner.checkpoint.loss_epoch == loss_epoch
+    metadata.create_topic("users", [1], COMPACTED, replicas=[(1, 2)])
+    metadata.change_partition("users", 0, flush_mode="page_cache")
+    brokers = [await start_broker(node_id) for node_id in (1, 2)]
+    await brokers[0].until_leading("users")
+    await write(brokers[0], "users", (b"ann", b"1"))
+
+    elect_uncleanly(metadata, 2)
+    await until_in_sync(metadata, "users")
+    assert set_aside(brokers[0], "users") == [".damaged"]
+    assert [broker.replica("users").log.synced_end_offset for broker in brokers] == [3, 3]
 
 
 async def begin_catch_up(leader, metadata, horizon: int) -> None:
