@@ -124,12 +124,7 @@ class RecordDelivery:
 
     def take_exactly(self, count: int) -> Records | None:
         """Like ``take``, but return None until ``count`` records are ready, or an error follows."""
-        self.update_position()
-        chunk = self.chunk
-        if chunk is not None and len(chunk.records) - chunk.delivered() >= count:
-            return self.take(count)
-        self.withdraw()
-        return self.take(count) if self._fetcher.decode_ahead(count) else None
+        return self.take(count) if self._fetcher.decode_ahead(count, self.chunk) else None
 
     def take(self, records_max: int) -> Records | None:
         """Return up to ``records_max`` records, grouped by partition, or None if none is ready."""
@@ -137,7 +132,7 @@ class RecordDelivery:
         self.iterated = None
         left = records_max
         while left > 0:
-            chunk = self._next()
+            chunk = self.chunk or self._next()
             if chunk is None:
                 break
             records = chunk.take(left)

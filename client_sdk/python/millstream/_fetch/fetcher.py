@@ -401,33 +401,45 @@ class Fetcher:
                     return chunk
         return None
 
-    def decode_ahead(self, wanted: int) -> bool:
+    def decode_ahead(self, wanted: int, current: RecordChunk | None) -> bool:
         """Decode buffered batches, without delivering them, until ``wanted`` records are ready.
 
         This releases their credit, so that more records can arrive than fit into the window.
         Returns True if enough records are ready, or if an error follows the ready ones.
+        ``current`` is the chunk that is being delivered, whose remaining records come first.
         """
+        if current is not None:
+            wanted -= len(current.records) - current.delivered()
+        if wanted <= 0:
+            return True
         for partition in tuple(self.ready):
-            count = self._decode_ahead(partition, wanted)
+            start = current.next_position if current and current.partition is partition else None
+            count = self._decode_ahead(partition, wanted, start)
             if count is None or count >= wanted:
                 return True
             wanted -= count
-        return wanted <= 0
+        return False
 
-    def _decode_ahead(self, partition: FetchedPartition, wanted: int) -> int | None:
-        """Return the number of ready records, or None if an error follows them."""
+    def _decode_ahead(
+        self, partition: FetchedPartition, wanted: int, start: OffsetAndEpoch | None
+    ) -> int | None:
+        """Return the number of ready records, or None if an error follows them.
+
+        ``start`` is where the buffer begins, or None if no undelivered records come before it.
+        """
         buffer = partition.buffer
         chunks: list[RecordChunk] = []
         count = 0
         try:
             while count < wanted and buffer and partition.deliverable:
-                if not chunks:
+                if start is None:
                     chunk = self._take(partition)
                 elif isinstance(buffer[0], BufferedFailure):
                     return None
                 else:
-                    chunk = self._decode_next(partition, chunks[-1].next_position)
+                    chunk = self._decode_next(partition, start)
                 if chunk is not None:
+                    start = chunk.next_position
                     count += len(chunk.records)
                     if not (chunks and chunks[-1].extend(chunk)):
                         chunks.append(chunk)

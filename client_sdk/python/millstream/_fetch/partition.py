@@ -102,12 +102,14 @@ class RecordChunk:
     def take(self, count: int) -> list[ConsumerRecord]:
         """Give the application the next records, at most ``count``."""
         self.one_by_one = False
-        # An iterator that has reported its end could not go back.
-        return list(islice(self.iterator, min(count, length_hint(self.iterator))))
+        # An iterator that has reported its end could not go back. Calling `min` is slower.
+        if count > (left := length_hint(self.iterator)):
+            count = left
+        return list(islice(self.iterator, count))
 
     def take_more(self, count: int) -> list[ConsumerRecord]:
         """Like ``take``, but also mark all records that were delivered earlier as processed."""
-        self.processed = self.delivered()
+        self.processed = len(self.records) - length_hint(self.iterator)
         return self.take(count)
 
     def go_back(self, left: int) -> None:
