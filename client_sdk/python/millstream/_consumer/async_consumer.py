@@ -308,7 +308,9 @@ class AsyncConsumer(UnsupportedConsumerNames):
         returns at most ``max_records`` records, which defaults to max.poll.records.
         """
         limit = self._config.max_poll_records if max_records is None else max_records
-        records = await self._poll(partial(self._core.delivery.take, limit), timeout_ms)
+        take = partial(self._core.delivery.take, limit)
+        # A call for no records only handles the pending events.
+        records = await self._poll(take, timeout_ms if limit > 0 else 0)
         if records and self._core.transaction_offsets.is_watching:
             lists = self._core.transaction_offsets.watch(list(records.values()))
             return dict(zip(records, lists, strict=True))

@@ -284,9 +284,8 @@ class Consumer(UnsupportedConsumerNames):
         This waits up to ``timeout_ms`` for the first record, or indefinitely if that is None. It
         returns at most ``max_records`` records, which defaults to max.poll.records.
         """
-        chunk = self._buffered()
-        records = self._take(chunk, self._client.poll_limit(max_records)) if chunk else None
-        if chunk is not None and records:
+        chunk, limit = self._buffered(), self._client.poll_limit(max_records)
+        if chunk is not None and limit > 0 and (records := self._take(chunk, limit)):
             return {chunk.partition.name: records}
         found = self._client.getmany(timeout_ms=timeout_ms, max_records=max_records)
         return self._run(found, self._client.undo)
@@ -297,7 +296,7 @@ class Consumer(UnsupportedConsumerNames):
         The default is no time limit.
         """
         chunk = self._buffered()
-        if chunk is not None and length_hint(chunk.iterator) >= num_messages:
+        if chunk is not None and 0 < num_messages <= length_hint(chunk.iterator):
             records = self._take(chunk, num_messages)
             if records:
                 return records

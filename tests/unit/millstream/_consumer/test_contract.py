@@ -170,6 +170,16 @@ def test_a_call_collects_more_records_than_fit_into_the_fetch_window(orders):
         assert offsets_of(consumer.consume(5, 0.2)) == [3999]
 
 
+@pytest.mark.parametrize("count", [0, -1])
+def test_a_call_for_no_records_returns_at_once(orders, count):
+    orders.fill(3)
+    with orders.consumer() as consumer:
+        assert consumer.poll(LIMIT_S).offset == 0
+        assert consumer.getmany(timeout_ms=None, max_records=count) == {}
+        assert consumer.consume(count) == []
+        assert offsets_of(consumer.consume(2, LIMIT_S)) == [1, 2]
+
+
 def test_a_call_returns_the_records_before_a_failed_one_without_waiting(orders):
     def deserialize(value):
         return 1 / (3 - int(value))
