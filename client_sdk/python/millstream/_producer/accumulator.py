@@ -147,9 +147,13 @@ class Accumulator:
         # Do this last, because the sender removes empty queues from `active`.
         self.active[queue] = None
         self.on_ready()
-        if self.ended:  # the sender has just stopped, and may have missed this batch
+        # The sender has just stopped. It reports the result only if it has closed the draft.
+        if self.ended and (draft := batch.draft) is not None and draft.withdraw():
+            assert self._refusal is not None
             batch.close()
-            batch.complete(self._refusal() if self._refusal is not None else None)
+            batch.seen = True
+            batch.complete(self._refusal())
+            raise self._refusal()
 
     def draft_full(self) -> None:
         """Report that a batch is full and can be sent immediately."""

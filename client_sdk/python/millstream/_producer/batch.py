@@ -121,6 +121,11 @@ class BatchDraft:
         self.closed = True
         return self._end.setdefault("end", (len(self.keys), self.granted))
 
+    def withdraw(self) -> bool:
+        """Close the draft without its records. Returns False if it was already closed with them."""
+        self.closed = True
+        return self._end.setdefault("end", (0, self.granted))[0] == 0
+
     def take_time(self, now_s: float) -> bool:
         """Use the current millisecond as the timestamp of the next records.
 

@@ -136,7 +136,7 @@ class BatchSender:
             self._hand_over_batches()
         if self.new_epoch_due:
             self._begin_epoch()
-        if self.fatal is not None or (self.identity.producer_id == 0 and self._config.idempotent):
+        if self._accumulator.ended or (self.identity.producer_id == 0 and self._config.idempotent):
             return []
         if self.transaction is not None and not self.transaction.may_send:
             self._abandon_transaction(self.transaction)
@@ -570,7 +570,8 @@ class BatchSender:
             if not call.waiting:
                 del self._calls[call.correlation_id]
         self._accumulator.close_drafts(queue)
-        for batch in queue.batches():
+        # A draft that another thread has added since then is left for the next call.
+        for batch in (*queue.in_flight, *queue.sealed):
             unsure = batch.indeterminate or batch.outstanding
             self._finish(queue, batch, copy_of(error, indeterminate=unsure))
         queue.sealed.clear()

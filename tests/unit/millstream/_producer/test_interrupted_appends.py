@@ -201,6 +201,59 @@ def test_a_producer_that_is_closed_in_the_middle_of_an_append_leaves_nothing_ope
 
 
 @_with_own_exception_state
+def test_an_append_that_races_with_a_close_either_raises_or_reports_its_result() -> None:
+    def run(at: int) -> bool:
+        world = ProduceWorld()
+        results, places = [], []
+        world.sender.on_done = lambda batch: DueCallbacks(batch).run()
+
+        def close() -> None:
+            world.accumulator.refuse(lambda: ClientClosedError("closed"))
+            world.accumulator.ended = True
+            world.sender.abandon_all(wanted=True)
+            world.sender.fail_unanswered()
+
+        def wake() -> None:
+            if world.accumulator.ended:
+                world.sender.flushing += 1
+                assert not world.collect()
+
+        def on_delivery(error: object, _: object) -> None:
+            results.append(error)
+
+        world.accumulator.on_ready = wake
+        append = world.accumulator.intake.append
+        with _Interrupts(at, close) as interrupts, suppress(ClientClosedError):
+            places.append(append("t", b"v", partition=0, on_delivery=on_delivery))
+        if interrupts.happened:
+            assert len(results) == len(places)
+            assert not world.sender.pending()
+        return interrupts.happened
+
+    at = 0
+    while run(at):
+        at += 1
+    assert at > 300
+
+
+def test_a_record_that_arrives_while_its_queue_fails_stays_pending(monkeypatch) -> None:
+    world = ProduceWorld()
+    failed, _ = world.send(b"first")
+    [queue] = world.accumulator.active
+    close_drafts, places = world.accumulator.close_drafts, []
+
+    def close_and_append(*arguments) -> None:
+        close_drafts(*arguments)
+        places.append(world.send(b"second"))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(world.accumulator, "close_drafts", close_and_append)
+        world.sender.fail_queue(queue, ClientClosedError("failed"))
+    assert failed.error_of(0) is not None
+    assert world.sender.pending() == [places[0][0]]
+
+
+@_with_own_exception_state
 def test_an_exception_in_the_middle_of_an_append_costs_at_most_that_record() -> None:
     def run(at: int) -> bool:
         application = _Application()
