@@ -401,14 +401,22 @@ class LoopThread:
             self.stop()
             raise
 
-    def end(self, closing: Coroutine[Any, Any, None]) -> None:
+    def end(
+        self,
+        closing: Coroutine[Any, Any, None],
+        wait_for_first: Callable[[], Coroutine[Any, Any, None]] | None = None,
+    ) -> None:
         """Run the client's ``close``, and then stop the loop.
 
-        Only the first call has an effect. A call on the loop itself, such as from a finalizer, does
-        not wait.
+        Only the first call does this. While it is in progress, other calls run ``wait_for_first``.
+        A call on the loop itself, such as from a finalizer, does not wait.
         """
         if self._ending:
             closing.close()
+            if wait_for_first is not None and self._running:
+                # The first call has finished just now, or this thread must not wait.
+                with contextlib.suppress(MillstreamError):
+                    self.run(wait_for_first())
             return
         self._ending = True
         if self._loop is not None and self.is_own_thread:

@@ -108,10 +108,7 @@ class Producer(UnsupportedProducerNames):
         """
         if self._transactions.in_progress:
             self._inputs.rewind()
-        self._thread.end(self._transactions.close(timeout))
-        if self._thread.is_running:  # Another call is still closing the producer.
-            with suppress(MillstreamError):  # That call has finished, or this thread must not wait.
-                self._thread.run(self._dispatcher.drain(timeout))
+        self._thread.end(self._transactions.close(timeout), lambda: self._dispatcher.drain(timeout))
         self._news.put(None)
         self._run_callbacks()
 

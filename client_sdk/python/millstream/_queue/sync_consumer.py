@@ -1,14 +1,12 @@
 """``QueueConsumer``: processes the jobs of a queue, blocking the calling thread."""
 
 from collections.abc import Callable
-from contextlib import suppress
 from types import TracebackType
 from typing import Self
 
 from millstream._client.durations import Duration
 from millstream._client.exit_timeout import exit_timeout
 from millstream._consumer.arguments import milliseconds
-from millstream._errors import MillstreamError
 from millstream._queue.arguments import check_count
 from millstream._queue.base import BaseQueueConsumer
 from millstream._queue.handlers import check_handler
@@ -87,11 +85,8 @@ class QueueConsumer(BaseQueueConsumer):
         ``timeout`` is in seconds, and defaults to request.timeout.ms. It is safe to call this more
         than once, and every call waits. To let running handlers finish, call ``stop`` instead.
         """
-        timeout_ms = milliseconds(timeout)
-        self._thread.end(self._session.close(timeout_ms))
-        if self._thread.is_running:  # Another call is still closing the consumer.
-            with suppress(MillstreamError):  # That call has finished, or this thread must not wait.
-                self._thread.run(self._session.wait_until_closed(timeout_ms))
+        session, timeout_ms = self._session, milliseconds(timeout)
+        self._thread.end(session.close(timeout_ms), lambda: session.wait_until_closed(timeout_ms))
 
     def __enter__(self) -> Self:
         try:
