@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from typing import Any, Self
 
 import millstream
@@ -379,6 +379,16 @@ class Producer:
 OnRebalance = Callable[["Consumer", list[TopicPartition]], object]
 
 
+@dataclass
+class _Rebalance:
+    """The state of a rebalance callback that is running."""
+
+    # The partitions that the group is adding.
+    added: set[_Place]
+    # The partitions that the callback has assigned, or None if it accepts the group's choice.
+    chosen: set[_Place] | None = None
+
+
 class _Listener:
     """Forwards rebalance events to confluent-kafka-style callbacks."""
 
@@ -388,13 +398,9 @@ class _Listener:
 
     def _notify(self, name: str, places: Sequence[_Place]) -> None:
         function = self._functions.get(name)
-        if function is None:
-            return
-        self._consumer._arriving = frozenset(places if name == "on_assign" else ())
-        try:
-            function(self._consumer, [TopicPartition(*place) for place in places])
-        finally:
-            self._consumer._arriving = None
+        if function is not None:
+            with self._consumer._rebalancing(places if name == "on_assign" else ()):
+                function(self._consumer, [TopicPartition(*place) for place in places])
 
     def on_assign(self, places: Sequence[_Place]) -> None:
         """Call the application's ``on_assign`` callback."""
@@ -415,8 +421,7 @@ class Consumer:
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         self._settings = _settings_of(config, more)
         own = dict(self._settings)
-        # During a rebalance callback, the partitions that the group is adding. Otherwise None.
-        self._arriving: frozenset[_Place] | None = None
+        self._rebalance: _Rebalance | None = None
         # If this is false, only the offsets passed to `store_offsets` are committed.
         self._stores_offsets = not _is_true(own.pop("enable.auto.offset.store", True))
         is_automatic = _is_true(own.get("enable.auto.commit", True))
@@ -456,33 +461,54 @@ class Consumer:
         In ``on_assign``, the group has already chosen the partitions, and the omitted ones are
         paused.
         """
-        self._assign([partition.place for partition in partitions], partitions)
+        self._assign((), partitions)
 
     def incremental_assign(self, partitions: Sequence[TopicPartition]) -> None:
         """Like ``assign``, but keep the current partitions."""
-        kept = self._client.assignment()
-        self._assign([*kept, *(partition.place for partition in partitions)], partitions)
+        rebalance = self._rebalance
+        kept = self._client.assignment() if rebalance is None else rebalance.chosen
+        self._assign(kept or (), partitions)
 
-    def _assign(self, places: Sequence[_Place], starts: Sequence[TopicPartition]) -> None:
+    def _assign(self, kept: Iterable[_Place], partitions: Sequence[TopicPartition]) -> None:
+        places = [*kept, *(partition.place for partition in partitions)]
         with _as_kafka():
-            if self._arriving is None:
+            if (rebalance := self._rebalance) is None:
                 self._client.assign(places)
-            elif omitted := self._arriving.difference(places):
-                self._client.pause(*omitted)
-        for partition in starts:
+            elif rebalance.added:
+                if foreign := set(places) - rebalance.added - self._client.assignment():
+                    topic, number = min(foreign)
+                    raise millstream.InvalidRequestError(
+                        f"the group has not assigned {topic}-{number} to this consumer; "
+                        "on_assign can only choose among the partitions that it receives"
+                    )
+                rebalance.chosen = set(places)
+        for partition in partitions:
             if partition.offset != OFFSET_INVALID:
                 self.seek(partition)
 
     def unassign(self) -> None:
         """Remove the manual assignment. In ``on_revoke``, the group removes the partitions."""
-        if self._arriving is None:
+        if self._rebalance is None:
             self.unsubscribe()
+        else:
+            self.assign(())
 
     def incremental_unassign(self, partitions: Sequence[TopicPartition]) -> None:
         """Like ``unassign``, but only for these partitions."""
-        if self._arriving is None:
-            removed = {partition.place for partition in partitions}
-            self._assign([place for place in self._client.assignment() if place not in removed], ())
+        chosen = None if self._rebalance is None else self._rebalance.chosen
+        current = self._client.assignment() if chosen is None else chosen
+        self._assign(current - {partition.place for partition in partitions}, ())
+
+    @contextmanager
+    def _rebalancing(self, added: Iterable[_Place]) -> Iterator[None]:
+        """Surround a rebalance callback, and then pause the partitions that it has omitted."""
+        rebalance = self._rebalance = _Rebalance(set(added))
+        try:
+            yield
+        finally:
+            self._rebalance = None
+            if rebalance.chosen is not None and (omitted := rebalance.added - rebalance.chosen):
+                self._client.pause(*omitted & self._client.assignment())
 
     def assignment(self) -> list[TopicPartition]:
         """Return the partitions that are assigned to the consumer."""
@@ -520,7 +546,10 @@ class Consumer:
         offsets: Sequence[TopicPartition] | None = None,
         asynchronous: bool = True,
     ) -> list[TopicPartition] | None:
-        """Commit a message, offsets, or everything that was read or stored."""
+        """Commit a message, offsets, or everything that was read or stored.
+
+        Unlike in confluent-kafka, a commit lowers an offset only after a ``seek`` to it.
+        """
         given = _given_offsets(message, offsets)
         wanted: Mapping[_Place, int | OffsetAndMetadata] | None = None
         if message is not None or offsets is not None:

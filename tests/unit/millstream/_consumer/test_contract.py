@@ -507,6 +507,21 @@ def test_confluents_commit_of_no_offsets_commits_nothing(orders):
     assert orders.committed() == 0
 
 
+def test_confluents_commit_lowers_an_offset_only_after_a_seek(orders):
+    orders.fill(3)
+    lower = confluent.TopicPartition(orders.name, 0, 1)
+    with orders.confluent_consumer(**{"enable.auto.commit": False}) as consumer:
+        first, _, last = consumer.consume(3, LIMIT_S)
+        consumer.commit(last, asynchronous=False)
+        for late in ({"message": first}, {"offsets": [lower]}):
+            with pytest.raises(confluent.KafkaException, match="or a seek"):
+                consumer.commit(**late, asynchronous=False)
+        assert orders.committed() == 3
+        consumer.seek(lower)
+        consumer.commit(offsets=[lower], asynchronous=False)
+        assert orders.committed() == 1
+
+
 def test_confluents_stored_offsets_are_committed_automatically_until_a_seek(orders):
     orders.fill(6)
     options = {"enable.auto.offset.store": False, "auto.commit.interval.ms": 50}
@@ -550,14 +565,35 @@ def test_confluents_rebalance_callbacks_can_assign_and_unassign(orders, prefix):
         wait_until(lambda: (consumer.poll(0.02), len(consumer.assignment()) == 2)[-1])
 
 
-def test_confluents_on_assign_pauses_the_partitions_that_it_omits(orders):
+@pytest.mark.parametrize(
+    ("calls", "read"),
+    [
+        ([("assign", [1])], [1]),
+        ([("assign", []), ("assign", [0, 1])], [0, 1]),
+        ([("incremental_assign", [1])], [1]),
+        ([("incremental_assign", [0]), ("incremental_assign", [1])], [0, 1]),
+        ([("assign", [0, 1]), ("incremental_unassign", [0])], [1]),
+    ],
+)
+def test_confluents_on_assign_pauses_the_partitions_that_it_omits(orders, calls, read):
+    def on_assign(consumer, _):
+        for method, numbers in calls:
+            getattr(consumer, method)([confluent.TopicPartition(orders.name, n) for n in numbers])
+
     orders.fill(1)
     orders.fill(1, partition=1)
-    second = confluent.TopicPartition(orders.name, 1)
     with orders.confluent_consumer() as consumer:
-        consumer.subscribe([orders.name], on_assign=lambda own, _: own.assign([second]))
-        assert consumer.poll(LIMIT_S).partition() == 1
+        consumer.subscribe([orders.name], on_assign=on_assign)
+        assert sorted(each.partition() for each in consumer.consume(len(read), LIMIT_S)) == read
         assert consumer.poll(0.1) is None
+
+
+def test_confluents_on_assign_cannot_add_a_partition_that_the_group_has_not_assigned(orders):
+    other = confluent.TopicPartition("other", 0)
+    with orders.confluent_consumer() as consumer:
+        consumer.subscribe([orders.name], on_assign=lambda own, given: own.assign([*given, other]))
+        with pytest.raises(confluent.KafkaException, match="has not assigned other-0"):
+            consumer.poll(LIMIT_S)
 
 
 def test_confluents_incremental_calls_keep_the_positions_of_the_other_partitions(orders):
