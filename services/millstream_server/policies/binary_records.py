@@ -1,4 +1,4 @@
-"""Describes the records in which a mask matches a binary part. No text quotes a record. No I/O."""
+"""Describes the records in which a mask matches a binary part. No text quotes a secret. No I/O."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -11,18 +11,22 @@ from millstream_server.policies.rewriting.messages import RuleCount
 from millstream_server.policies.risks import passing_risk, rejecting_risk
 from millstream_server.runtime.text.quantities import counted
 
+_NAMED_PARTS_MAX = 3
 _NAMED_POLICIES_MAX = 3
 _NAMED_TOPICS_MAX = 3
 
 
 def rejection_of(counts: Iterable[RuleCount], indexes: Sequence[int]) -> RejectedRecordsError:
     """Return the error for the rejected records of an append."""
-    first, *others = (count.name for count in counts if count.rejected_count)
-    subject = f"the policy {first} or another mask" if others else f"the policy {first}"
+    first, *others = (count for count in counts if count.rejected_count)
+    parts = list(first.rejected_parts)
+    if len(parts) > _NAMED_PARTS_MAX:
+        parts[_NAMED_PARTS_MAX:] = ["other part"]
+    also = " (other masks match too)" if others else ""
     return RejectedRecordsError(
-        f"{subject} matches a binary key, value or header, which masking would corrupt: remove the "
-        f"secret from the record, or store it unmasked after `millstream policy alter {first} "
-        "--pass-binary`",
+        f"the policy {first.name} matches a binary {' or '.join(parts)}{also}, which masking would "
+        "corrupt: remove the secret from the record, or store it unmasked after "
+        f"`millstream policy alter {first.name} --pass-binary`",
         indexes,
     )
 
@@ -36,7 +40,7 @@ def preview_warning(policy: Policy, counts: Mapping[str, int], *, is_exact: bool
         topics[_NAMED_TOPICS_MAX:] = ["other topics"]
     found = f"The policy matches {records}" + (f" in {', '.join(topics)}" if topics else "")
     if policy.mask.pass_binary:
-        return f"{found}. It would pass such records, with their binary parts unmasked."
+        return f"{found}. It would store such records with their binary parts unmasked."
     return (
         f"{found}. It would reject such records, because masking would corrupt them. To store them "
         "unmasked instead, use --pass-binary."

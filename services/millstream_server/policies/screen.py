@@ -11,6 +11,11 @@ from functools import lru_cache
 from itertools import pairwise
 
 from millstream.record import parse_records
+from millstream_server.logs.masking.binary import (
+    KEY_SCHEMA_NAME,
+    VALUE_SCHEMA_NAME,
+    may_have_binary,
+)
 from millstream_server.logs.masking.records import RecordMask, record_mask
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.messages import TopicRules
@@ -32,6 +37,7 @@ class PolicyScreen:
 
     def __init__(self, rules: TopicRules) -> None:
         parsers = ParserSet.decode(rules.parsers)
+        self._is_log_topic = rules.is_log_topic
         # A mask's condition can only spare lines, so it is ignored.
         self._masks = [record_mask(rule.mask, parsers) for rule in rules.rules if rule.mask]
         self._prefilters = [
@@ -56,10 +62,14 @@ class PolicyScreen:
             + _items(records.values, records.value_ends)
             + _items(headers.values, headers.value_ends)
         )
+        has_schemas = KEY_SCHEMA_NAME in names or VALUE_SCHEMA_NAME in names
+        may_be_binary = has_schemas or may_have_binary(text, is_log_topic=self._is_log_topic)
         for mask in self._masks:
             if (keys and mask.masks_whole_key) or _may_mask_by_name(mask, names, headers.name_ends):
                 return False
             if any(hint.search(text) for hint in mask.value_hints):
+                return False
+            if may_be_binary and mask.binary_strings and mask.binary_strings.hint.search(text):
                 return False
         text += names
         return all(

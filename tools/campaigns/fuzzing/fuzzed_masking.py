@@ -3,6 +3,7 @@
 import json
 from random import Random
 
+from millstream_server.logs.masking.binary import is_binary
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.records import record_mask
 from millstream_server.logs.masking.rule import MaskRule
@@ -36,4 +37,6 @@ def check_masking(data: bytes) -> None:
     assert len(short.value) <= len(data)
     assert not _is_json(data) or (_is_json(masked.value) and _is_json(short.value))
     assert masked_records(_RULE, [masked]) == [masked]
-    assert any(record_mask(_RULE, NO_PARSERS).secrets_in(None, data, ())) == (masked != record)
+    is_found = any(record_mask(_RULE, NO_PARSERS).secrets_in(None, data, ()))
+    # A query also finds the binary records that a mask would reject.
+    assert is_found == (masked != record) or (is_found and is_binary(data, is_log_topic=False))

@@ -18,6 +18,7 @@ CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
 # These are control bytes in Latin-1, and begin no character in UTF-8. They begin a small map or
 # array in MessagePack, whose strings need no other control byte.
 _LEADING_CONTROL = re.compile(rb"[\x80-\x9f]")
+_LATER_LEADING_CONTROL = re.compile(b"\n" + _LEADING_CONTROL.pattern)
 # Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
 # has the id 0), text after one or two stray zeros, and big-endian UTF-16.
 _TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
@@ -33,6 +34,7 @@ _LINE_AFTER_ZEROS = re.compile(
     )""",
     re.VERBOSE,
 )
+_PLAIN_NAME = re.compile(rb"(?=.{1,40}\Z)(?:[A-Za-z_.-]++[0-9]{0,2}+){1,3}")
 _RESERVED_NAMES = frozenset(name.encode() for name in RESERVED_HEADERS)
 
 
@@ -60,10 +62,16 @@ def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
     return name not in _RESERVED_NAMES and is_binary(value, is_log_topic=is_log_topic)
 
 
-def may_have_binary_fields(text: bytes) -> bool:
-    """True if a printable byte may be the length or the tag of the next field. This ignores zeros
-    after the first byte, because they also separate the values that are masked in one call."""
-    return _has_control_bytes(text[:1] + text.replace(b"\0", b""))
+def may_have_binary(lines: bytes, *, is_log_topic: bool) -> bool:
+    """False if ``is_binary`` is False for each of some parts, which are joined by line feeds."""
+    if is_log_topic:
+        return b"\0" in lines
+    return is_binary(lines, is_log_topic=False) or _LATER_LEADING_CONTROL.search(lines) is not None
+
+
+def header_part(name: bytes) -> str:
+    """Return the words for a header in an error. They omit a name that could be a secret."""
+    return f"header {name.decode()}" if _PLAIN_NAME.fullmatch(name) else "header"
 
 
 def _has_control_bytes(data: bytes) -> bool:

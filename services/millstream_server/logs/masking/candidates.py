@@ -13,6 +13,7 @@ import pyarrow as pa
 
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Booleans
+from millstream_server.logs.masking.binary import may_have_binary
 
 _Form = TypeVar("_Form")
 # A hint such as ``a[^z]*`` may run through all later items, so one search covers only this many.
@@ -30,6 +31,10 @@ class JoinedItems:
         self._data = b"\n".join(self.items)
         bounds = buffers.strings_of(array).bounds
         self._starts = (bounds - bounds[0] + np.arange(len(bounds))).tolist()
+
+    def may_have_binary(self, *, is_log_topic: bool) -> bool:
+        """False if the bytes of no item show that it is binary."""
+        return may_have_binary(self._data, is_log_topic=is_log_topic)
 
     def candidates(self, hints: Iterable[Any]) -> Booleans:
         """Return the items in which a match of any hint starts."""

@@ -20,6 +20,7 @@ from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.masking.binary import (
     KEY_SCHEMA_NAME,
     VALUE_SCHEMA_NAME,
+    header_part,
     is_binary_header,
     is_binary_key,
     is_binary_value,
@@ -42,8 +43,8 @@ class MaskedRows(NamedTuple):
     """The rows in which a mask has found secrets. A row may be in both sets."""
 
     is_changed: Booleans
-    #: The rows with a secret in a binary part, which stays as it is.
-    is_binary: Booleans
+    #: The rows with a secret in a binary part, which stays as it is, and the first such part.
+    binary_parts: dict[int, str]
 
 
 def mask_columns(
@@ -56,9 +57,8 @@ def mask_columns(
     is_log_topic: bool,
 ) -> tuple[RecordColumns, MaskedRows]:
     """Mask the selected rows, and return all rows. Unless ``may_grow``, no key, value or header
-    becomes longer. Only a part with a secret is tested for being binary, so the others cost
-    nothing."""
-    found = MaskedRows(np.zeros(len(is_selected), bool), np.zeros(len(is_selected), bool))
+    becomes longer. Only a part with a hint is tested for being binary."""
+    found = MaskedRows(np.zeros(len(is_selected), bool), {})
     if not is_selected.any():
         return columns, found
     mask = record_mask(rule, parsers)
@@ -66,44 +66,69 @@ def mask_columns(
     new_keys = {}
     if columns.keys.null_count < len(columns.keys):
         keys = form_of(columns.keys, JoinedItems).items
-        for row in np.flatnonzero(is_selected & key_candidates(mask, columns.keys)).tolist():
+        for row in np.flatnonzero(is_selected & _key_candidates(mask, columns.keys)).tolist():
             if (key := mask.masked_key(keys[row], may_grow=may_grow)) != keys[row]:
                 new_keys[row] = key
-    schema_names = _schema_names(columns.headers) if new_keys or new_values else {}
-    for array, changed, is_binary in (
-        (columns.keys, new_keys, is_binary_key),
-        (columns.values, new_values, is_binary_value),
+    schema_names = _schema_names(columns.headers)
+    for part, array, changed, is_binary in (
+        ("value", columns.values, new_values, is_binary_value),
+        ("key", columns.keys, new_keys, is_binary_key),
     ):
-        items = form_of(array, JoinedItems).items if changed else []
-        for row in list(changed):
-            if is_binary(items[row], schema_names.get(row, ()), is_log_topic=is_log_topic):
-                found.is_binary[row] = True
-                del changed[row]
-    headers, header_rows, binary_rows = _masked_headers(
+        if array.null_count == len(array):
+            continue
+        joined = form_of(array, JoinedItems)
+        may_hide = _binary_candidates(mask, joined, bool(schema_names), is_log_topic=is_log_topic)
+        for row in {*changed, *np.flatnonzero(is_selected & may_hide).tolist()}:
+            item = joined.items[row]
+            if is_binary(item, schema_names.get(row, ()), is_log_topic=is_log_topic) and (
+                changed.pop(row, None) is not None or mask.has_hidden_secret(item)
+            ):
+                found.binary_parts.setdefault(row, part)
+    headers, header_rows, binary_headers = _masked_headers(
         mask, columns.headers, is_selected, may_grow=may_grow, is_log_topic=is_log_topic
     )
     found.is_changed[[*new_values, *new_keys, *header_rows]] = True
-    found.is_binary[binary_rows] = True
+    for row, part in binary_headers:
+        found.binary_parts.setdefault(row, part)
     values = _with_items(columns.values, new_values)
     return RecordColumns(_with_items(columns.keys, new_keys), values, headers), found
 
 
-def value_candidates(mask: RecordMask, values: pa.Array) -> Booleans:
+def _value_candidates(mask: RecordMask, values: pa.Array) -> Booleans:
     """Return the values that a mask may change."""
     return form_of(values, JoinedItems).candidates(mask.value_hints)
 
 
-def key_candidates(mask: RecordMask, keys: pa.Array) -> Booleans:
+def _key_candidates(mask: RecordMask, keys: pa.Array) -> Booleans:
     """Return the keys that a mask may change."""
     return mask.masks_whole_key | form_of(keys, JoinedItems).candidates(mask.finder.hints)
 
 
-def with_masked_headers(mask: RecordMask, column: pa.Array) -> Booleans:
-    """Return the rows in whose headers a mask finds a secret."""
-    is_found = np.zeros(len(column), bool)
-    _, changed, binary = _masked_headers(mask, column, ~is_found, may_grow=True, is_log_topic=True)
-    is_found[changed + binary] = True
-    return is_found
+def possible_matches(
+    mask: RecordMask, keys: pa.Array, values: pa.Array, header_sets: pa.Array, sets: buffers.Numbers
+) -> Booleans:
+    """Return the rows in which ``RecordMask.secrets_in`` may find anything. The headers of row
+    ``i`` are ``header_sets[sets[i]]``."""
+    in_headers = np.zeros(len(header_sets), bool)
+    _, changed, binary = _masked_headers(
+        mask, header_sets, ~in_headers, may_grow=True, is_log_topic=False
+    )
+    in_headers[changed + [row for row, _ in binary]] = True
+    is_possible = _value_candidates(mask, values) | _key_candidates(mask, keys) | in_headers[sets]
+    has_schemas = bool(_schema_names(header_sets))
+    for array in (keys, values):
+        joined = form_of(array, JoinedItems)
+        is_possible |= _binary_candidates(mask, joined, has_schemas, is_log_topic=False)
+    return is_possible
+
+
+def _binary_candidates(
+    mask: RecordMask, items: JoinedItems, has_schemas: bool, *, is_log_topic: bool
+) -> Booleans:
+    """Return the items that may hide a secret if they are binary. Text needs no second search."""
+    if mask.binary_strings and (has_schemas or items.may_have_binary(is_log_topic=is_log_topic)):
+        return items.candidates([mask.binary_strings.hint])
+    return np.zeros(len(items.items), bool)
 
 
 def _schema_names(column: pa.Array) -> dict[int, set[bytes]]:
@@ -122,7 +147,7 @@ def _masked_values(
     mask: RecordMask, columns: RecordColumns, is_selected: Booleans, *, may_grow: bool
 ) -> dict[int, bytes]:
     """Return the values that change, by their ascending rows."""
-    rows = np.flatnonzero(is_selected & value_candidates(mask, columns.values)).tolist()
+    rows = np.flatnonzero(is_selected & _value_candidates(mask, columns.values)).tolist()
     items = form_of(columns.values, JoinedItems).items
     values = [items[row] for row in rows]
     headers: list[Headers] = [()] * len(rows)
@@ -153,20 +178,24 @@ def _strings_with(array: pa.Array, changed: Mapping[int, bytes]) -> Strings:
 
 def _masked_headers(
     mask: RecordMask, column: pa.Array, is_selected: Booleans, *, may_grow: bool, is_log_topic: bool
-) -> tuple[pa.Array, list[int], list[int]]:
-    """Return the masked column, the changed rows, and those with a secret in a binary header."""
+) -> tuple[pa.Array, list[int], list[tuple[int, str]]]:
+    """Return the masked column, the changed rows, and the row and part of each binary header with
+    a secret."""
     headers = form_of(column, EncodedHeaders)
     names = headers.names.items
     values = headers.values.items
     is_named = np.array([mask.header_name_match(name) is not None for name in names], bool)
     is_candidate = (is_named | headers.names.candidates(mask.finder.hints))[headers.name_codes]
     is_candidate |= headers.values.candidates(mask.finder.hints)[headers.value_codes]
+    may_hide = _binary_candidates(mask, headers.values, False, is_log_topic=is_log_topic)
+    is_candidate |= may_hide[headers.value_codes]
     if not is_candidate.any():
         return column, [], []
     rows = np.repeat(np.arange(len(column)), np.diff(headers.bounds))
     indexes = np.flatnonzero(is_candidate & is_selected[rows])
     codes = np.column_stack([indexes, headers.name_codes[indexes], headers.value_codes[indexes]])
     masked_header = cache(partial(mask.masked_header, may_grow=may_grow))
+    has_hidden_secret = cache(mask.has_hidden_secret)
     new_names = {}
     new_values = {}
     binary = []
@@ -174,19 +203,18 @@ def _masked_headers(
         name, value = masked_header(names[name_code], values[value_code])
         if name != names[name_code]:
             new_names[index] = name
-        if value == values[value_code]:
-            continue
-        if is_binary_header(names[name_code], values[value_code], is_log_topic=is_log_topic):
-            binary.append(index)
-        else:
+        sent = values[value_code]
+        if is_binary_header(names[name_code], sent, is_log_topic=is_log_topic):
+            if value != sent or has_hidden_secret(sent):
+                binary.append((int(rows[index]), header_part(name)))
+        elif value != sent:
             new_values[index] = value
-    binary_rows = rows[binary].tolist()
     if not new_names and not new_values:
-        return column, [], binary_rows
+        return column, [], binary
     masked = buffers.Headers(
         headers.bounds,
         _strings_with(headers.pairs.field(0), new_names),
         _strings_with(headers.pairs.field(1), new_values),
     )
     changed_rows = rows[[*new_names, *new_values]].tolist()
-    return buffers.header_array(masked, column.type), changed_rows, binary_rows
+    return buffers.header_array(masked, column.type), changed_rows, binary

@@ -9,7 +9,6 @@ from functools import cache
 from ipaddress import IPv6Address
 from typing import NamedTuple
 
-from millstream_server.logs.masking.binary import may_have_binary_fields
 from millstream_server.logs.masking.command_passwords import (
     find_command_passwords,
     find_command_passwords_in_json,
@@ -58,12 +57,18 @@ def _in_places(detector: str, text: bytes) -> Iterator[Span]:
 
 # Latin letters with accents, Greek and Cyrillic. Scripts without spaces would join their sentence.
 _LETTER = r"[\xc3-\xd4][\x80-\xbf]"
+# A few letters of Latin-1. Longer runs of such bytes are words in another encoding.
+_LATIN_1 = r"[\xc0-\xd6\xd8-\xf6\xf8-\xff]{1,3}+(?![\x80-\xff])"
 _DOMAIN = (
-    rf"@(?:(?:[A-Za-z0-9-]|{_LETTER}){{1,63}}+\.){{1,8}}"
+    rf"@(?:(?:[A-Za-z0-9-]|{_LETTER}|(?<=[A-Za-z]){_LATIN_1}){{1,63}}+\.){{1,8}}"
     rf"(?P<top>xn--[a-z0-9-]{{2,59}}|(?:[A-Za-z]|{_LETTER}){{2,24}}+)"
+    r"(?![0-9])"  # A digit continues the name of a host or a version.
 )
 # This is matched backwards from the @. An apostrophe is a quote, except in names such as O'Neil.
-_REVERSED_MAILBOX = r"(?:[\w.+-]|[\x80-\xbf][\xc3-\xd4]|(?<=\w)'(?=[OoDd](?!\w)))++"
+_REVERSED_MAILBOX = (
+    rf"(?:[\w.+-]|[\x80-\xbf][\xc3-\xd4]|(?<=\w){_LATIN_1}|{_LATIN_1}(?=\w)"
+    r"|(?<=\w)'(?=[OoDd](?!\w)))++"
+)
 _MAILBOX_BYTES_MAX = 256
 # Units of systemd, images for dense screens, and the names of SSH's algorithms.
 _NOT_DOMAINS = (
@@ -80,9 +85,7 @@ _URL_USER = r"://[^\s\0/@:]*:[^\s\0/\"]*\Z"
 
 
 def _find_emails(text: bytes) -> Iterator[Span]:
-    # In text, a digit continues the name of a host or a version. In Avro, it is the next length.
-    ending = "" if may_have_binary_fields(text) else "(?![0-9])"
-    for domain in compiled(_DOMAIN + ending).finditer(text):
+    for domain in compiled(_DOMAIN).finditer(text):
         at = domain.start()
         before = text[max(at - _MAILBOX_BYTES_MAX, 0) : at]
         mailbox = compiled(_REVERSED_MAILBOX).match(before[::-1])
@@ -316,7 +319,7 @@ def _is_ipv6(text: bytes) -> bool:
 DETECTORS: Mapping[str, Detector] = {
     "email": Detector(
         "e-mail addresses",
-        r"[\w.+\x80-\xbf-]@[\w.\x80-\xff-]+\.[A-Za-z\xc3-\xd4]",
+        r"[\w.+\x80-\xff-]@[\w.\x80-\xff-]+\.[A-Za-z\xc3-\xd4]",
         _find_emails,
     ),
     "card-number": Detector(

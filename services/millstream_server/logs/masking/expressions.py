@@ -68,6 +68,11 @@ def without_anchors(expression: str) -> str:
     return _TOKEN.sub(lambda token: "(?:)" if token["anchor"] else token[0], expression)
 
 
+def without_word_boundaries(expression: str) -> str:
+    """Return an expression that also finds the matches within longer words."""
+    return _TOKEN.sub(lambda token: "(?:)" if token[0] == r"\b" else token[0], expression)
+
+
 def replaced_spans(regex: Any, text: bytes) -> Iterator[tuple[int, Span]]:
     """Yield the groups of each match, or else the whole match, with the start of the match."""
     groups = range(1, regex.groups + 1) or range(1)

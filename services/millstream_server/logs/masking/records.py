@@ -14,10 +14,12 @@ from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.table import ALIASES
 from millstream_server.logs.masking.binary import (
     CONTROL_BYTES,
+    header_part,
     is_binary_header,
     is_binary_key,
     is_binary_value,
 )
+from millstream_server.logs.masking.binary_strings import BinaryStringFinder
 from millstream_server.logs.masking.celery_envelopes import outside_reserved_members
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import Finding, findings_at, replaced
@@ -56,6 +58,10 @@ class RecordMask:
         # A query for ``host`` also finds ``hostname``, so both must be masked.
         names = [name for field in rule.fields for name in (field, *ALIASES.get(field, ()))]
         self.finder = finder_for(rule.detectors, tuple(names), rule.regexes)
+        #: None if the mask has only regular expressions, which define their own boundaries.
+        self.binary_strings = (
+            BinaryStringFinder(rule.detectors, tuple(names)) if rule.detectors or names else None
+        )
         self._format_fields = FormatFields(rule.fields, parsers)
         #: Like the hints of the finder, for the value of a record.
         self.value_hints = [*self.finder.hints, *filter(None, [self._format_fields.hint])]
@@ -150,9 +156,38 @@ class RecordMask:
         """Return a match if the values of a header may be masked because of its name."""
         return self.finder.names.match(_HEADER_PREFIX + name)
 
+    def matched_binary_part(self, sent: RawRecord, masked: RawRecord, *, is_log_topic: bool) -> str:
+        """Return the name of the first binary part of a record that has a secret, or else ""."""
+        names = dict(sent.headers)
+        for part, old, new, is_binary in (
+            ("value", sent.value, masked.value, is_binary_value),
+            ("key", sent.key, masked.key, is_binary_key),
+        ):
+            if (
+                old
+                and is_binary(old, names, is_log_topic=is_log_topic)
+                and (new != old or self.has_hidden_secret(old))
+            ):
+                return part
+        for (name, old), (new_name, new) in zip(sent.headers, masked.headers, strict=True):
+            if (
+                old
+                and is_binary_header(name, old, is_log_topic=is_log_topic)
+                and (new != old or self.has_hidden_secret(old))
+            ):
+                return header_part(new_name)
+        return ""
+
+    def has_hidden_secret(self, data: bytes) -> bool:
+        """True if a string in a binary part has a secret that masking it as text may miss."""
+        return self.binary_strings is not None and any(self.binary_strings.find(data))
+
     def secrets_in(self, key: bytes | None, value: bytes, headers: Headers) -> Iterator[bytes]:
-        """Yield the values that masking would replace in a record."""
+        """Yield the values that masking would replace in a record, or reject it for."""
         yield from (finding.value for finding in self._findings(key or b"", value, headers))
+        if self.binary_strings:
+            for data in _binary_parts(key or b"", value, headers):
+                yield from (finding.value for finding in self.binary_strings.find(data))
 
     def _findings(self, key: bytes, value: bytes, headers: Headers) -> Iterator[Finding]:
         yield from self._in_text(value)
@@ -214,6 +249,17 @@ def with_binary_parts(sent: RawRecord, masked: RawRecord, *, is_log_topic: bool)
             for (name, old), (new_name, new) in zip(sent.headers, headers, strict=True)
         ]
     return RawRecord(key, value, headers)
+
+
+def _binary_parts(key: bytes, value: bytes, headers: Headers) -> Iterator[bytes]:
+    """Yield the parts of a record that are binary in any kind of topic."""
+    pairs = [(name.encode(errors="replace"), content or b"") for name, content in headers]
+    names = dict(pairs)
+    if is_binary_value(value, names, is_log_topic=False):
+        yield value
+    if is_binary_key(key, names, is_log_topic=False):
+        yield key
+    yield from (data for name, data in pairs if is_binary_header(name, data, is_log_topic=False))
 
 
 def _is_plain(text: bytes) -> bool:

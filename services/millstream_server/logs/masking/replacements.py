@@ -4,6 +4,7 @@ import hmac
 import re
 from bisect import bisect_right
 from collections.abc import Iterator
+from contextlib import suppress
 from operator import itemgetter
 
 from millstream_server.logs.masking.detectors import card_digits, is_email
@@ -54,5 +55,6 @@ def _canonical(value: bytes) -> bytes:
     """Return the same bytes for all spellings of a value."""
     value = fully_unescaped(value)
     if is_email(value):
-        return value.decode(errors="replace").lower().encode()
+        with suppress(UnicodeDecodeError):  # Another encoding keeps its bytes, and thus its hash.
+            return value.decode().lower().encode()
     return card_digits(value) or value

@@ -126,8 +126,10 @@ def _counts(
             error_count = is_error[rows][is_affected[rows]].tolist().count(True)
             yield RuleCount(name, len(sizes), sum(sizes), error_count)
     for name, is_rejected in decided.rejected.items():
-        if rejected_count := is_rejected[rows].tolist().count(True):
-            yield RuleCount(name, 0, 0, rejected_count=rejected_count)
+        own_rows = compress(count(rows.start), is_rejected[rows].tolist())
+        if parts := [decided.binary_parts[name][row] for row in own_rows]:
+            distinct = tuple(dict.fromkeys(parts))
+            yield RuleCount(name, 0, 0, rejected_count=len(parts), rejected_parts=distinct)
     for name, is_passed in decided.passed.items():
         if passed_count := is_passed[rows].tolist().count(True):
             yield RuleCount(name, 0, 0, passed_count=passed_count)

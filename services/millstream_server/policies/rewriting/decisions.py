@@ -36,6 +36,8 @@ class DecidedRows(NamedTuple):
     #: not count as affected or passed.
     rejected: dict[str, Booleans]
     passed: dict[str, Booleans]
+    #: ``MaskedRows.binary_parts`` of each policy that rejects or passes rows.
+    binary_parts: dict[str, dict[int, str]]
 
 
 def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
@@ -45,6 +47,7 @@ def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
     affected = {}
     rejected: dict[str, Booleans] = {}
     passed: dict[str, Booleans] = {}
+    binary_parts = {}
     for rule in rules.rules:
         if rule.mask is None and _has_any(is_removed := _removed_by(rule, records, is_kept, stage)):
             affected[rule.name] = is_removed
@@ -55,13 +58,16 @@ def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
             found = records.mask(rule.mask, _masked_by(rule, records, is_kept, stage))
             if _has_any(found.is_changed):
                 affected[rule.name] = found.is_changed
-            if _has_any(found.is_binary):
-                (passed if rule.passes_binary else rejected)[rule.name] = found.is_binary
+            if found.binary_parts:
+                binary_parts[rule.name] = found.binary_parts
+                is_binary = np.zeros(len(records), bool)
+                is_binary[list(found.binary_parts)] = True
+                (passed if rule.passes_binary else rejected)[rule.name] = is_binary
     for is_rejected in rejected.values():
         is_kept = is_kept & ~is_rejected
         affected = {name: rows & ~is_rejected for name, rows in affected.items()}
         passed = {name: rows & ~is_rejected for name, rows in passed.items()}
-    return DecidedRows(is_kept, affected, rejected, passed)
+    return DecidedRows(is_kept, affected, rejected, passed, binary_parts)
 
 
 def removed_errors(records: TaskRecords, is_kept: Booleans) -> Booleans:

@@ -76,6 +76,8 @@ class RuleCount(Struct, frozen=True):
     #: The records that a mask has rejected or passed, because it matches a binary part of them.
     rejected_count: int = 0
     passed_count: int = 0
+    #: The distinct parts for which it has rejected them, such as ``value`` or ``header customer``.
+    rejected_parts: tuple[str, ...] = ()
 
 
 class RewriteResult(Struct, frozen=True):

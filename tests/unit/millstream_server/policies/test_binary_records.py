@@ -4,6 +4,7 @@ import pytest
 
 from millstream_server.logs.masking.binary import is_binary
 from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.binary_records import rejection_of
 from millstream_server.policies.rewriting.appends import rewrite_appends
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from tests.fakes.kafka_batches import NOW_MS
@@ -73,6 +74,63 @@ def test_a_schemas_prefix_is_binary_even_in_a_log_topic(schema_id):
 def test_an_address_is_found_whatever_length_or_tag_follows_it(store, start):
     for byte in b"\x10 028BJ_z\xc2":
         assert store((None, start + b"%c\x05Order" % byte, [])) == "rejected"
+
+
+@pytest.mark.parametrize("is_log_topic", [False, True])
+def test_a_secret_between_letters_is_found_in_each_binary_part(store, is_log_topic):
+    bare = b" 4111111111111111B"
+    prefixed = AVRO[:5] + bare
+    for record in [
+        (None, prefixed, []),
+        (prefixed, b"text", []),
+        (None, b"text", [("card", prefixed)]),
+        (None, bare, [("__value_schema_id", GUID)]),
+        (bare, b"text", [("__key_schema_id", GUID)]),
+    ]:
+        options = {"mask": MaskRule("p", ("card-number",)), "is_log_topic": is_log_topic}
+        assert store(record, **options) == "rejected"
+        assert store(record, passes=True, **options) == ("passed", record)
+    assert store((bare, bare, [("card", bare)]), **options) == (bare, bare, [("card", bare)])
+
+
+def test_a_log_line_with_a_stray_byte_keeps_its_word_boundaries(store):
+    record = None, b"\x07\x0broot@db.dc1x", []
+    assert store(record, is_log_topic=True) == record
+
+
+@pytest.mark.parametrize("clean_count", [0, 60], ids=["list", "columns"])
+@pytest.mark.parametrize(
+    ("records", "parts"),
+    [
+        ([BINARY_RECORDS["Avro"]] * 2, "value"),
+        ([BINARY_RECORDS["key"], BINARY_RECORDS["header"]], "key or header customer"),
+        ([(None, b"", [("4111111111111111", AVRO)])], "header"),
+        (
+            [(None, b"", [(name, AVRO)]) for name in "abcd"],
+            "header a or header b or header c or other part",
+        ),
+    ],
+)
+def test_a_rejection_names_the_parts_that_match(records, parts, clean_count):
+    rules = TopicRules("t", (PolicyRule("p", "", 1.0, MaskRule("p", ("email",))),))
+    sent = [(None, b"text", [])] * clean_count + records
+    batch = stored_batch([(row, NOW_MS, *record) for row, record in enumerate(sent)])
+    _, result = rewrite_appends(rules, [[batch], [batch]])
+    assert f"p matches a binary {parts}, which" in str(rejection_of(result.counts, result.rejected))
+
+
+@pytest.mark.parametrize(
+    "address", ["müller@example.com", "andré@example.com", "Émile.Größe@bücher.example"]
+)
+def test_an_address_in_latin_1_is_masked_whole(store, address):
+    line = b"f\xfcr %s gr\xfc\xdfe"
+    assert store((None, line % address.encode("latin-1"), [])) == (None, line % MASKED, [])
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "gbk"])
+def test_a_chinese_word_before_an_address_stays(store, encoding):
+    word = "邮箱".encode(encoding)
+    assert store((None, word + EMAIL, [])) == (None, word + MASKED, [])
 
 
 def test_a_digit_continues_a_host_name_in_text_next_to_a_binary_value(store):

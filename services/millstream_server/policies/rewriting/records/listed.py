@@ -102,15 +102,17 @@ class ListedRecords:
     def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
         """Mask some rows, except for their binary parts."""
         mask = record_mask(rule, self.parsers)
-        found = MaskedRows(np.zeros(len(is_selected), bool), np.zeros(len(is_selected), bool))
+        found = MaskedRows(np.zeros(len(is_selected), bool), {})
         rows = _rows(is_selected)
         masked = mask.masked_records([self._masked[row] for row in rows], may_grow=self._may_grow)
         for row, record in zip(rows, masked, strict=True):
-            if record != (before := self._masked[row]):
+            before = self._masked[row]
+            if part := mask.matched_binary_part(before, record, is_log_topic=self._is_log_topic):
+                found.binary_parts[row] = part
+            if record != before:
                 after = with_binary_parts(before, record, is_log_topic=self._is_log_topic)
                 self._masked[row] = after
                 found.is_changed[row] = after != before
-                found.is_binary[row] = after != record
         return found
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:

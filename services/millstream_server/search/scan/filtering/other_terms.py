@@ -9,11 +9,7 @@ from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Booleans, MatchVerdict
 from millstream_server.logs.columns.lists import booleans_of
 from millstream_server.logs.columns.table import group_rows
-from millstream_server.logs.masking.columns import (
-    key_candidates,
-    value_candidates,
-    with_masked_headers,
-)
+from millstream_server.logs.masking.columns import possible_matches
 from millstream_server.logs.patterns.bulk.line_signatures import signatures_of
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.logql.columns.matching import (
@@ -85,6 +81,4 @@ def _candidates(term: HasSecret, block: LineBlock) -> Booleans:
     mask = term.mask_for(raw.parsers)
     sets, examples = group_rows(len(block), [raw.headers.codes])
     headers = buffers.taken(raw.headers.distinct.array, raw.headers.codes[examples])
-    is_possible = value_candidates(mask, raw.values) | key_candidates(mask, block.keys)
-    is_possible |= with_masked_headers(mask, headers)[sets]
-    return is_possible
+    return possible_matches(mask, block.keys, raw.values, headers, sets)
