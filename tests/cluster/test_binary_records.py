@@ -251,7 +251,7 @@ def test_previews_and_health_report_rejected_and_passed_records(admin, client, t
     assert code == "POLICY_PASSES_BINARY"
     assert text == f"the policy emails {admin.describe_policy('emails').risks[0]}"
     assert "has passed 2 binary records" in text
-    for policy, verb in ((rejecting, "reject"), (passing, "pass")):
+    for policy, verb in ((rejecting, "reject"), (passing, "store")):
         trial = admin.test_policy(policy)
         assert (trial.affected_lines, trial.binary_records, trial.examples) == (2, 2, ())
         assert f"matches 2 binary records in {topic}. It would {verb} " in trial.warnings[0]
@@ -281,9 +281,11 @@ def test_the_command_line_and_a_cluster_file_choose_to_pass(admin, client, topic
     with Producer(**client) as producer:
         producer.send(topic, AVRO)
     printed = run(client, "policy", "alter", "emails", "--reject-binary").stderr
-    assert "would mask or reject 1 of 1 line" in printed
+    assert "would match 1 of 1 line" in printed
     assert "matches 1 binary record" in printed
     assert not passes()
+    printed = run(client, "policy", "alter", "emails", "--pass-binary").stderr
+    assert printed.endswith("policy emails updated\n")
 
 
 def test_a_mask_passes_binary_records_only_from_metadata_version_17():

@@ -8,6 +8,7 @@ from millstream import Parser
 from millstream._admin.parsers.messages import parser_message
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.logs.entries.encodings import UTF_8, encoding_of, is_binary
 from millstream_server.logs.entries.reader import EntryReader
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.parsers.definitions.definition import rule_of
@@ -25,8 +26,10 @@ def start_of(path: str) -> tuple[bytes, bool]:
     with nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb") as file:
         start = file.read(_BYTES_MAX)
         has_more = len(start) == _BYTES_MAX and bool(file.read(1))
-    if b"\0" in start:
-        raise UsageError(f"{path} is not UTF-8 text: decompress or convert it first")
+    if is_binary(start):
+        raise UsageError(f"{path} is binary: decompress it or convert it to text first")
+    if (encoding := encoding_of(start)) != UTF_8:
+        start = start.decode(encoding, "replace").encode()
     whole_lines = start.rpartition(b"\n")[0]
     return (whole_lines if whole_lines and has_more else start), has_more
 

@@ -97,7 +97,16 @@ def alter(
         stored = admin.describe_policy(name)
         policy = replace(stored.policy, **selection, **action)
         options.check_has_action(policy)
-        _store(invocation, admin, policy, replaces=True, revision=stored.revision)
+        # The choice for binary records changes neither the topics nor the values that remain.
+        is_same_match = replace(policy, pass_binary=stored.policy.pass_binary) == stored.policy
+        _store(
+            invocation,
+            admin,
+            policy,
+            replaces=True,
+            revision=stored.revision,
+            reports_stored=not is_same_match,
+        )
 
 
 def delete(invocation: Invocation, name: options.Name) -> None:
@@ -119,7 +128,13 @@ def delete(invocation: Invocation, name: options.Name) -> None:
 
 
 def _store(
-    invocation: Invocation, admin: "Admin", policy: "Policy", *, replaces: bool, revision: int = 0
+    invocation: Invocation,
+    admin: "Admin",
+    policy: "Policy",
+    *,
+    replaces: bool,
+    revision: int = 0,
+    reports_stored: bool = True,
 ) -> None:
     """Validate, preview, confirm and store a policy."""
     store = (
@@ -148,7 +163,7 @@ def _store(
         "testedLines": trial.tested_lines if trial else None,
         "affectedLines": trial.affected_lines if trial else None,
     }
-    if not invocation.dry_run and action != "unchanged":
+    if reports_stored and not invocation.dry_run and action != "unchanged":
         reports.warn_about_stored_risks(invocation.output, admin, [policy.name])
         if policy.masks:
             result |= report_stored_values(invocation, admin, policy, trial)

@@ -117,7 +117,7 @@ def effect_of(policy: "Policy", trial: "PolicyTrial", source: str) -> str:
         return f"There are no lines {source} to test the policy on."
     verb = "mask" if policy.masks else "drop"
     if trial.binary_records:
-        verb = "mask or pass" if policy.pass_binary else "mask or reject"
+        verb = "match"  # The broker's warning says what happens to the binary records.
     about = "about " if policy.sample and trial.affected_lines else ""
     tested = counted(trial.tested_lines, "line")
     share = _percentage(trial.affected_lines, trial.tested_lines)

@@ -1,5 +1,6 @@
 """``millstream policy``, and the SDK's calls behind it, against a cluster in the test's process."""
 
+import gzip
 import io
 import json
 import shlex
@@ -269,6 +270,15 @@ def test_a_draft_is_tried_on_a_file(run, admin):
     assert trial["examples"][0]["masked"].endswith("note=MASKED-draft")
     assert f"- {LINES[3]}\n" in run("test d logs.shop --where level=error --drop --file -", text)
     assert admin.list_policies() == []
+
+
+def test_a_file_with_zero_bytes_is_tested_unless_it_is_binary(run, tmp_path):
+    command = f"test --mask email --file {tmp_path / 'app.log'}"
+    for data in (b"a \0 ann@example.com\n", "to ann@example.com\n".encode("utf-16")):
+        (tmp_path / "app.log").write_bytes(data)
+        assert "would mask 1 of 1 line" in run(command)
+    (tmp_path / "app.log").write_bytes(gzip.compress(bytes(range(256)), mtime=0))
+    assert "is binary: decompress it" in run(command, succeeds=False)
 
 
 def test_a_test_of_a_file_reports_its_limit_and_the_dropped_errors(run):
