@@ -35,6 +35,10 @@ _Value = str | list[int | str | list[int]]
 _decode = msgspec.json.Decoder(dict[str, _Value]).decode
 
 
+class _Address(msgspec.Struct, rename={"cursor": "__CURSOR"}):
+    cursor: str
+
+
 class JournalEntry(NamedTuple):
     """One entry of the journal."""
 
@@ -72,6 +76,14 @@ def parse_entry(printed: bytes) -> JournalEntry:
         if isinstance(repeated := fields.get(name), list):
             fields[name] = repeated[0]
     return JournalEntry(cursor, int(time) // 1000, fields)
+
+
+def parse_cursor(printed: bytes) -> str:
+    """Return the cursor in one line of journalctl. Raises ValueError."""
+    try:
+        return msgspec.json.decode(printed, type=_Address).cursor
+    except msgspec.DecodeError as error:
+        raise ValueError(f"{type(error).__name__}: {error}") from None
 
 
 def is_same_entry(cursor: str, other: str) -> bool:

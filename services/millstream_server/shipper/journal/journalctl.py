@@ -6,12 +6,13 @@ import subprocess
 from time import monotonic
 
 from millstream_server.cli.invocation.failures import CommandError
-from millstream_server.shipper.journal.entries import JournalEntry, parse_entry
+from millstream_server.shipper.journal.entries import parse_cursor
+from millstream_server.shipper.journal.printed_lines import PrintedLines
 
 # Without --merge, --follow skips the earlier boots, even after a cursor.
 _COMMAND = ("journalctl", "--merge", "--no-pager")
-# Without --all, a field above 4 kB is null.
-_JSON = ("--output=json", "--all")
+# Without --all, a field above 4 kB is null, which bounds the output of a lookup.
+_JSON = "--output=json"
 _VARIABLES = {"LC_ALL": "C", "SYSTEMD_COLORS": "0", "SYSTEMD_LOG_LEVEL": "info"}
 _PERMISSION_HINTS = ("insufficient permissions", "not seeing messages from")
 _LOOKUP_S = 60
@@ -30,13 +31,13 @@ def check_access() -> None:
         raise CommandError("journalctl found no journal files: check that systemd-journald runs")
 
 
-def last_entry() -> JournalEntry | None:
-    """Return the newest entry, or None if the journal is empty. Raises CommandError."""
+def last_cursor() -> str:
+    """Return the cursor of the newest entry, or "" if there is none. Raises CommandError."""
     return _look_up()
 
 
-def entry_at(cursor: str) -> JournalEntry | None:
-    """Return the entry of a cursor, or else the next one, if any. Raises CommandError."""
+def cursor_at(cursor: str) -> str:
+    """Return the cursor of an entry, or else of the next one, or else "". Raises CommandError."""
     return _look_up(f"--cursor={cursor}")
 
 
@@ -47,14 +48,15 @@ class JournalStream:
         """Raises CommandError."""
         # --after-cursor would skip another entry if the cursor's own was removed.
         options = [f"--cursor={cursor}"] if cursor else []
-        self._process = _start(*_JSON, *options, *(["--follow", "--no-tail"] if follow else []))
+        options += ["--follow", "--no-tail"] if follow else []
+        self._process = _start(_JSON, "--all", *options)
         self._selector = selectors.DefaultSelector()
-        self._output = bytearray()
+        self._output = PrintedLines()
         self._errors = bytearray()
         assert self._process.stdout is not None
         assert self._process.stderr is not None
         self._selector.register(self._process.stdout, selectors.EVENT_READ, self._output)
-        self._selector.register(self._process.stderr, selectors.EVENT_READ, self._errors)
+        self._selector.register(self._process.stderr, selectors.EVENT_READ)
 
     @property
     def exit_code(self) -> int | None:
@@ -64,23 +66,32 @@ class JournalStream:
     def read(self, timeout_s: float) -> tuple[list[bytes], list[str]]:
         """Return the new whole lines of stdout and of stderr, collecting them for ``timeout_s``."""
         deadline_s = monotonic() + timeout_s
-        start = len(self._output)
-        while self._selector.get_map() and len(self._output) - start < _READ_BYTES:
+        lines: list[bytes] = []
+        read_bytes = 0
+        while self._selector.get_map() and read_bytes < _READ_BYTES:
             ready = self._selector.select(max(0.0, deadline_s - monotonic()))
             if not ready:
                 break
             for key, _ in ready:
-                if data := os.read(key.fd, _READ_BYTES):
-                    key.data.extend(data)
-                else:
+                if not (data := os.read(key.fd, _READ_BYTES)):
                     self._selector.unregister(key.fileobj)
-        messages = [line.decode(errors="replace") for line in _take_lines(self._errors, 0)]
-        return _take_lines(self._output, start), messages
+                elif key.data is self._output:
+                    lines += self._output.feed(data)
+                    read_bytes += len(data)
+                else:
+                    self._errors += data
+        *messages, self._errors = self._errors.split(b"\n")
+        return lines, [message.decode(errors="replace") for message in messages]
 
     @property
     def is_inside_entry(self) -> bool:
         """True if only a part of a line was read."""
-        return bool(self._output)
+        return self._output.is_inside_line
+
+    @property
+    def has_truncated(self) -> bool:
+        """True if a binary value was truncated."""
+        return self._output.has_truncated
 
     def close(self) -> None:
         """Stop the program."""
@@ -89,18 +100,10 @@ class JournalStream:
             self._process.kill()
 
 
-def _take_lines(buffer: bytearray, start: int) -> list[bytes]:
-    """Remove the whole lines from a buffer that has no line ending before ``start``."""
-    end = buffer.rfind(b"\n", start) + 1
-    lines = bytes(buffer[:end]).split(b"\n")[:-1]
-    del buffer[:end]
-    return lines
-
-
-def _look_up(*options: str) -> JournalEntry | None:
-    output, _ = _run(*_JSON, *options, "--lines=1")
+def _look_up(*options: str) -> str:
+    output, _ = _run(_JSON, *options, "--lines=1")
     try:
-        return parse_entry(output.partition(b"\n")[0]) if output else None
+        return parse_cursor(output.partition(b"\n")[0]) if output else ""
     except ValueError as error:
         raise CommandError(f"cannot parse the output of journalctl ({error})") from None
 

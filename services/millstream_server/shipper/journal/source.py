@@ -31,12 +31,17 @@ from millstream_server.shipper.journal.entries import (
     labels_of,
     parse_entry,
 )
+from millstream_server.shipper.journal.printed_lines import BINARY_BYTES_MAX
 
 _RESTART_S = 5.0
 # Each lookup starts a process, and the merged journals of several machines have many jumps.
 _JUMP_CHECK_S = 1.0
 # While entries keep arriving, each read collects them for this long.
 _COLLECT_S = 0.02
+_TRUNCATED = (
+    f"the binary fields of a journal entry are truncated after {BINARY_BYTES_MAX >> 20} MiB, and "
+    "then end with a note; the journal keeps them in full"
+)
 
 
 class JournalSource:
@@ -93,6 +98,8 @@ class JournalSource:
             lines, messages = stream.read(_COLLECT_S if self._is_flowing or not follow else 0)
             for message in messages:
                 self._context.report.warn(f"journalctl: {message}")
+            if stream.has_truncated:
+                self._context.report.warn(_TRUNCATED)
             self._is_flowing = bool(lines) or stream.is_inside_entry
             if lines:
                 self._active_s = now_s
@@ -128,8 +135,7 @@ class JournalSource:
     def _check_access(self) -> None:
         journalctl.check_access()
         if self._context.from_end:
-            last = journalctl.last_entry()
-            self._store.propose_cursor(last.cursor if last else "")
+            self._store.propose_cursor(journalctl.last_cursor())
         self._is_readable = True
 
     def _acquire(self) -> bool:
@@ -169,14 +175,14 @@ class JournalSource:
         if not self._read_cursor:
             return
         try:
-            found = journalctl.entry_at(self._read_cursor)
+            found = journalctl.cursor_at(self._read_cursor)
             cause = "the journal no longer has the last entry that was read, as after a vacuum"
         except journalctl.InvalidCursorError:
-            found = None
+            found = ""
             cause = f"journalctl rejects the stored cursor {self._read_cursor!r}"
-        if found and is_same_entry(found.cursor, self._read_cursor):
+        if found and is_same_entry(found, self._read_cursor):
             return
-        if found is None:
+        if not found:
             self._read_cursor = ""
         start = "the next entry that it has" if found else "the start of the journal"
         self._context.report.gap(f"{cause}; continuing from {start}", is_certain=False)
@@ -190,11 +196,11 @@ class JournalSource:
             self._context.report.gap(text, is_certain=False)
             return
         try:
-            found = journalctl.entry_at(cursor)
+            found = journalctl.cursor_at(cursor)
         except CommandError as error:
             text = f"cannot check whether a vacuum removed unread entries ({error.message})"
         else:
-            if found and is_same_entry(found.cursor, cursor):
+            if found and is_same_entry(found, cursor):
                 return
             text = "a vacuum removed entries from the journal while it was being read"
         self._context.report.gap(text, is_certain=False)

@@ -16,6 +16,7 @@ from millstream_server.shipper.delivery.options import ShipOptions
 from millstream_server.shipper.delivery.report import ShipReport
 from millstream_server.shipper.files.context import ShipContext
 from millstream_server.shipper.files.store import PositionStore
+from millstream_server.shipper.journal.printed_lines import BINARY_BYTES_MAX
 from millstream_server.shipper.journal.source import JournalSource
 from tests.fakes.journal_folder import START_MS, JournalFolder
 from tests.fakes.shipping_machine import Machine
@@ -317,3 +318,16 @@ def test_an_unreadable_journal_stops_ship_unless_it_also_has_files(
     assert machine.run(patterns=["/app.log"]) == []
     assert problem in machine.messages
     assert machine.report.has_failed
+
+
+def test_a_core_dump_is_truncated_with_a_note_and_its_cursor_is_found_again(machine, journal):
+    size = BINARY_BYTES_MAX + 1
+    journal.write({"MESSAGE": "dumped core", "COREDUMP": b"\0" + b"a" * (size - 1)})
+    machine.start()
+    machine.read_all()
+    machine.acknowledge()
+    assert f"{size} bytes in total]" in "".join(machine.stored)
+    assert "truncated after 1 MiB" in machine.messages
+    journal.write("restarted")
+    assert machine.run() == ["restarted"]
+    assert "gap" not in machine.messages
