@@ -1,8 +1,9 @@
 """Finds topics in the image for public calls, and creates missing ones where that is allowed."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from millstream_metadata.image import Image, TopicState
+from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -57,12 +58,30 @@ async def auto_create(
     """Create a topic with the cluster's defaults unless it exists, and return an image with it.
     Raises ServiceError: UNKNOWN_TOPIC if the settings or the caller's permissions do not allow it
     to create the topic."""
+    await _check_may_create(name, caller)
+    return await create_with_defaults(plane, name, caller, log_topics)
+
+
+async def auto_create_all(
+    plane: MetadataPlane, names: Sequence[str], caller: Caller, log_topics: LogTopics
+) -> Image:
+    """Like ``auto_create`` for each name, but an invalid or forbidden name creates no topic."""
+    for name in names:
+        await _check_may_create(name, caller)
+    for name in names[1:]:  # The controller checks the first name before it creates anything.
+        check_topic_name(name)
+    image = plane.image
+    for name in names:
+        image = await create_with_defaults(plane, name, caller, log_topics)
+    return image
+
+
+async def _check_may_create(name: str, caller: Caller) -> None:
     try:
         await caller.access.check(topics([name], Operation.CREATE))
     except ServiceError as denial:
         message = f"topic {name!r} does not exist, and {denial.message}"
         raise ServiceError(Reason.UNKNOWN_TOPIC, message, {"topic": name}) from None
-    return await create_with_defaults(plane, name, caller, log_topics)
 
 
 async def create_with_defaults(

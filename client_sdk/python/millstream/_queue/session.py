@@ -30,6 +30,7 @@ from millstream._queue.member import NEVER, AcknowledgeCall, QueueMember
 from millstream._queue.prefetch import Prefetch
 from millstream._queue.topics import missing_topics
 from millstream._queue.warnings import Warnings
+from millstream.record.queue_limits import topic_count_problem
 from millstream.v1 import queue_service_pb2 as pb
 
 _log = get_logger("millstream.queue")
@@ -152,6 +153,8 @@ class QueueSession:
         unknown = [] if self._acknowledging else await missing_topics(self._client, topics)
         await self._recreate_dead_letter_topics(queue, timeout_ms)
         while (changes := self._arguments.changes(queue, topics)) is not None:
+            # Too many topics must create none. The trial leaves out those that would stay missing.
+            changes.validate_only = topic_count_problem(len(topics)) is not None
             try:
                 changed = await call(group, methods.CONFIGURE_QUEUE, changes, timeout_ms=timeout_ms)
             except PermissionDeniedError as error:
@@ -164,6 +167,8 @@ class QueueSession:
             else:
                 queue = pb.Queue(settings=changed.settings)
                 break
+        if problem := topic_count_problem(len(topics)):
+            raise InvalidRequestError(problem)
         self.member.use_settings(queue.settings)
         self._configured.update(topics)
         for topic in unknown:

@@ -27,7 +27,7 @@ from millstream_server.cluster.serving.public_messages import (
     topic_page,
 )
 from millstream_server.cluster.serving.watch_streams import WatchStreams, out_of_touch
-from millstream_server.cluster.topic_lookup import auto_create, topic_by_id, topic_by_name
+from millstream_server.cluster.topic_lookup import auto_create_all, topic_by_id, topic_by_name
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -121,9 +121,8 @@ class MetadataServicer:
     async def _create_missing(self, image: Image, names: Iterable[str], caller: Caller) -> Image:
         """Create the topics that are missing, if the cluster allows that. Returns the image with
         them."""
-        for name in names:
-            if image.topic(name) is None:
-                image = await auto_create(self._plane, name, caller, self._config.log_topics)
+        if missing := [name for name in dict.fromkeys(names) if image.topic(name) is None]:
+            return await auto_create_all(self._plane, missing, caller, self._config.log_topics)
         return image
 
     async def open_request_session(

@@ -18,6 +18,7 @@ from millstream_server.queues.state.group import (
     changed_settings,
     check_dead_letter_topics,
     check_id,
+    check_receive,
     member_value,
 )
 from millstream_server.queues.state.settings import (
@@ -104,7 +105,7 @@ class QueueCalls:
         """Wait for records and lock them."""
         runtime = self.runtime(request.group_id)
         now = runtime.begin()
-        check_id("member_id", request.member_id)
+        check_receive(request)
         partitions = self._partitions_of(request)
         group = runtime.core.ensure_group(request.group_id)
         if request.topics:
@@ -116,8 +117,6 @@ class QueueCalls:
         return await runtime.dispatcher(group).receive(request, partitions)
 
     def _partitions_of(self, request: pb.ReceiveRequest) -> list[tuple[TopicState, int]]:
-        if bool(request.topics) == bool(request.partitions):
-            raise ServiceError(Reason.INVALID_REQUEST, "give either topics or partitions")
         found = [
             (topic, number)
             for topic in map(self._topic, dict.fromkeys(request.topics))

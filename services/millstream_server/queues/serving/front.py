@@ -29,7 +29,7 @@ from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.serving import permissions
 from millstream_server.queues.serving.forwarding import SERVICE, QueueForwarder, path_of
 from millstream_server.queues.serving.topics import QueueTopics
-from millstream_server.queues.state.group import changed_settings, check_id, check_topic_count
+from millstream_server.queues.state.group import changed_settings, check_id, check_receive
 from millstream_server.queues.state.settings import QueueConfig, list_settings, settings_of
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.rpc.access import ANY_GROUP, ANY_TOPIC, GROUP, Operation, always
@@ -89,7 +89,7 @@ class QueueFront:
     async def receive(self, request: pb.ReceiveRequest, caller: Caller) -> pb.ReceiveResponse:
         """Wait for records and lock them. This charges no quota."""
         _check_group_id(request)
-        check_topic_count(len(request.topics))
+        check_receive(request)
         if not caller.forwarded:
             await self._topics.ensure_sources(request.topics, caller)
         now_s = asyncio.get_running_loop().time

@@ -14,7 +14,7 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import (
     NamedPartitions,
-    auto_create,
+    auto_create_all,
     lacks_any,
     topic_by_name,
 )
@@ -41,9 +41,9 @@ class QueueTopics:
     async def ensure_sources(self, names: Iterable[str], caller: Caller) -> None:
         """Create the missing ones of a queue's topics, if the cluster creates topics on first
         use."""
-        for name in await self._missing(names):
-            self._check_creates_sources(name)
-            await auto_create(self._plane, name, caller, self._config.log_topics)
+        if missing := await self._missing(names):
+            self._check_creates_sources(missing[0])
+            await auto_create_all(self._plane, missing, caller, self._config.log_topics)
 
     async def check_dead_letters(self, request: pb.ConfigureQueueRequest, caller: Caller) -> bool:
         """Check the dead-letter topics of a request. Returns True if a topic must be created."""

@@ -5,6 +5,8 @@ from functools import partial
 
 from msgspec import Struct
 
+from millstream.record.queue_limits import WORKER_TOPICS_MAX, topic_count_problem
+from millstream.v1.queue_service_pb2 import ReceiveRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.queues.state.dead_letters import DeadLetterBacklogs
@@ -24,9 +26,9 @@ from millstream_server.queues.state.suspects import SuspectWindows
 PartitionKey = tuple[bytes, int]
 
 _ID_BYTES_MAX = 255
-# The names of a member's topics are stored in one record. Millstream 0.5.0 allowed as many
-# dead-letter topics, so a group forgets deleted topics when it has more.
-_TOPICS_MAX = 1_000
+# Millstream 0.5.0 allowed this many dead-letter topics, so a group forgets deleted topics when it
+# has more.
+_TOPICS_MAX = WORKER_TOPICS_MAX
 # The dead-letter topics are stored in the group's record: their names, the names of their sources,
 # and about this much else for each.
 _ROUTES_BYTES_MAX = 1024 * 1024
@@ -57,12 +59,16 @@ def check_id(field: str, value: str, reason: Reason = Reason.INVALID_REQUEST) ->
 
 def check_topic_count(count: int) -> None:
     """Raise ServiceError unless one member may receive from this many topics."""
-    if count > _TOPICS_MAX:
-        raise ServiceError(
-            Reason.INVALID_REQUEST,
-            f"topics: {count} topics exceed the limit of {_TOPICS_MAX} for one worker: divide them "
-            "among several workers",
-        )
+    if problem := topic_count_problem(count):
+        raise ServiceError(Reason.INVALID_REQUEST, problem)
+
+
+def check_receive(request: ReceiveRequest) -> None:
+    """Raise ServiceError if a request is invalid in any state of the queue."""
+    check_id("member_id", request.member_id)
+    check_topic_count(len(request.topics))
+    if bool(request.topics) == bool(request.partitions):
+        raise ServiceError(Reason.INVALID_REQUEST, "give either topics or partitions")
 
 
 def check_dead_letter_topics(by_source: Mapping[str, str]) -> None:
