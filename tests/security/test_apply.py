@@ -104,6 +104,8 @@ def test_a_default_of_fewer_than_three_replicas_causes_a_warning(apply):
         ("- {name: wide, settings: {retention.ms: 3M}}", "topic wide: retention.ms"),
         ("- {name: other, settings: {retension.ms: 1}}", "topic other: "),
         ("- {", "while parsing"),
+        ("- {name: other, settings: {retention.ms: 12:00:00}}", "line 3: YAML reads digits"),
+        ("\n".join(f"- {{name: t{n}, partitions: 9000}}" for n in range(6)), "50000 is the limit"),
         ("users: [{name: eve, passwordFile: missing}]", "missing"),
         ("users: [{name: token, passwordFile: password}]", "cannot log in"),
         ("acls: [{user: eve, operations: [read]}]", "needs topics"),
@@ -114,3 +116,19 @@ def test_a_mistake_in_the_file_is_reported_before_any_change(apply, admin, rest,
     before = state(admin)
     assert message in apply(f"topics:\n- {{name: new}}\n{rest}", succeeds=False)
     assert state(admin) == before
+
+
+def test_a_long_password_or_too_many_acls_are_reported_before_any_change(apply, admin):
+    before = state(admin)
+    users = "topics: [{name: new}]\nusers: [{name: eve, passwordFile: password}]"
+    assert "1024 bytes" in apply(users, password="x" * 1025, succeeds=False)
+    names = [f"t{number}" for number in range(5_001)]
+    acls = f"acls: [{{user: eve, operations: [read, write], topics: {names}}}]"
+    assert "10002 ACLs" in apply(f"topics: [{{name: new}}]\n{acls}", succeeds=False)
+    assert state(admin) == before
+
+
+def test_a_file_can_have_more_acls_than_one_request(apply, admin):
+    names = [f"t{number}" for number in range(1_001)]
+    apply(f"acls: [{{user: many, operations: [read], topics: {names}}}]")
+    assert len(admin.list_acls(AclFilter("User:many"))) == 1_001

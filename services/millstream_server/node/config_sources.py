@@ -3,14 +3,13 @@ overrides the defaults."""
 
 import difflib
 import os.path
-import re
-import tomllib
 from collections.abc import Mapping
 from typing import Any
 
 from msgspec import Struct
 from pydantic import ValidationError
 
+from millstream._text.reporting import check_literal_value, warn_once
 from millstream._units import unit_of
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listener_syntax import (
@@ -19,8 +18,7 @@ from millstream_server.node.listener_syntax import (
     split_override_key,
 )
 from millstream_server.node.service_links import is_service_link
-from millstream_server.runtime.text.properties import parse_properties
-from millstream_server.runtime.text.text_files import decode_text
+from millstream_server.runtime.text.settings_files import Setting, parse_settings
 
 ENVIRONMENT_PREFIX = "MILLSTREAM_"
 RESTORE_FILE = "restore.toml"
@@ -77,7 +75,7 @@ def load_config(
 ) -> LoadedConfig:
     """Merge the sources and validate the result. The keys of ``flags`` are dotted names. Raises
     ConfigError."""
-    values, origins, unread = merge_sources(file_path, environment, flags)
+    values, origins, unread, places = merge_sources(file_path, environment, flags)
     folder = str(values.get("data.dir", NodeConfig.model_fields["data_dir"].default))
     for key, value in restore_settings(folder).items():
         values.setdefault(key, value)
@@ -85,7 +83,7 @@ def load_config(
     try:
         return LoadedConfig(NodeConfig.model_validate(values), origins, unread)
     except ValidationError as error:
-        raise ConfigError(_sentence(error, values, origins)) from None
+        raise ConfigError(_sentence(error, values, origins | places)) from None
     except ValueError as error:
         raise ConfigError(str(error)) from None
 
@@ -93,28 +91,26 @@ def load_config(
 def restore_settings(folder: str) -> dict[str, Any]:
     """Return the settings that ``millstream restore`` left in a data folder. Raises ConfigError."""
     path = os.path.join(folder, RESTORE_FILE)
-    return _read_file(path) if os.path.exists(path) else {}
+    return {one.name: one.value for one in _read_file(path)} if os.path.exists(path) else {}
 
 
 def merge_sources(
     file_path: str | None, environment: Mapping[str, str], flags: Mapping[str, Any]
-) -> tuple[dict[str, Any], dict[str, str], tuple[str, ...]]:
-    """Return the values without validating them, their origins, and the ignored variables. Raises
-    ConfigError."""
+) -> tuple[dict[str, Any], dict[str, str], tuple[str, ...], dict[str, str]]:
+    """Return the values without validating them, their origins, the ignored variables, and the
+    origins for errors, which include the line of a file. Raises ConfigError."""
     values: dict[str, Any] = {}
     origins: dict[str, str] = {}
+    places: dict[str, str] = {}
     from_environment, unread = _read_environment(environment)
-    sources = (
-        (f"file {file_path}", _read_file(file_path) if file_path else {}),
-        ("environment", from_environment),
-        ("flag", flags),
-    )
-    for origin, source in sources:
+    for key, value, place in _read_file(file_path) if file_path else ():
+        values[key], origins[key], places[key] = value, f"file {file_path}", f"file {place}"
+        _check_key(key, places[key])
+    for origin, source in (("environment", from_environment), ("flag", flags)):
         for key, value in source.items():
             _check_key(key, origin)
-            values[key] = value
-            origins[key] = origin
-    return values, origins, unread
+            values[key], origins[key], places[key] = value, origin, origin
+    return values, origins, unread, places
 
 
 def _check_key(key: str, origin: str) -> None:
@@ -127,7 +123,7 @@ def _check_key(key: str, origin: str) -> None:
         raise ConfigError(f"{origin}: unknown key {key!r}{_KAFKA_ADVICE.get(key) or _nearest(key)}")
 
 
-def _read_file(path: str) -> dict[str, Any]:
+def _read_file(path: str) -> list[Setting]:
     """Read TOML, or ``key=value`` lines if the file name ends in ``.properties``."""
     try:
         with open(path, "rb") as file:
@@ -136,34 +132,9 @@ def _read_file(path: str) -> dict[str, Any]:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
     is_toml = not path.lower().endswith(".properties")
     try:
-        text = decode_text(data, fallback="" if is_toml else "latin-1")
-        return _flatten(tomllib.loads(text)) if is_toml else dict(parse_properties(text))
+        return parse_settings(data, path, is_toml=is_toml)
     except ValueError as error:
-        if not isinstance(error, tomllib.TOMLDecodeError):
-            raise ConfigError(f"{path} is not valid: {error}") from None
-        raise ConfigError(f"{path} is not valid TOML: {_toml_problem(text, error)}") from None
-
-
-def _toml_problem(text: str, error: tomllib.TOMLDecodeError) -> str:
-    """Name a duplicate setting, which tomllib reports only by its position."""
-    if not str(error).startswith("Cannot overwrite a value"):
-        return f"{error}; for key=value lines, the file's name must end in .properties"
-    lines = text.rstrip().split("\n")
-    position = re.search(r"at line (\d+)", str(error))
-    number = int(position[1]) if position else len(lines)
-    name, equals, _ = lines[number - 1].partition("=")
-    subject = name.strip() if equals else "a setting"
-    return f"{subject} is set a second time in line {number}; remove one of the two lines"
-
-
-def _flatten(table: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
-    out: dict[str, Any] = {}
-    for name, value in table.items():
-        if isinstance(value, Mapping):
-            out.update(_flatten(value, f"{prefix}{name}."))
-        else:
-            out[prefix + name] = value
-    return out
+        raise ConfigError(f"{path} is not valid{' TOML' * is_toml}: {error}") from None
 
 
 def _read_environment(environment: Mapping[str, str]) -> tuple[dict[str, str], tuple[str, ...]]:
@@ -184,6 +155,9 @@ def _read_environment(environment: Mapping[str, str]) -> tuple[dict[str, str], t
         # Both MILLSTREAM_NODE__ID and MILLSTREAM_NODE_ID name node.id.
         key = keys.get(bare.replace("__", "_")) or override_key_of_variable(bare)
         if key is not None:
+            check_literal_value(name, value)
+            if values.get(key, value) != value:
+                warn_once(name, f"another variable also sets {key}, and only this value applies")
             values[key] = value
         elif is_service_link(name, value):
             continue

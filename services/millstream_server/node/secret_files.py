@@ -4,6 +4,7 @@ the configuration can reveal a secret."""
 import hmac
 import secrets
 
+from millstream._text.secret_files import secret_in
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.runtime.network.node_secret import NodeSecret
@@ -48,8 +49,10 @@ def decoy_key(config: NodeConfig) -> bytes:
 
 def _text(key: str, path: str) -> str:
     try:
-        with open(path, encoding="utf-8-sig", errors="replace") as file:
-            return file.read().strip()
+        with open(path, "rb") as file:
+            return secret_in(file.read(), f"{key} {path}")
+    except ValueError as error:
+        raise DataFolderError(f"cannot read {key} {path}: {error}") from None
     except OSError as error:
         raise DataFolderError(f"cannot read {key} {path}: {error.strerror}") from None
 

@@ -1,5 +1,6 @@
 """The arguments and the help of ``millstream sql``."""
 
+import re
 import sys
 from importlib.util import find_spec
 from pathlib import Path
@@ -7,6 +8,8 @@ from typing import Annotated
 
 import typer
 
+from millstream._text.decoding import decode_text, with_line_feeds
+from millstream._text.slips import query_hint
 from millstream_server.cli.commands.logs.arguments import (
     Extract,
     ExtractRegex,
@@ -26,6 +29,7 @@ from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 _FORMATS = ("text", "wide", "jsonl", "csv", "parquet")
 _ROWS_SHOWN = 200
+_COMMENT = re.compile(r"--[^\n'\"]*$|/\*.*?\*/", re.MULTILINE | re.DOTALL)
 
 
 def sql(
@@ -99,6 +103,8 @@ def sql(
         check_parquet_output(screen)
     since_ms, until_ms = time_range_of(since, until, now_ms())
     text = _read_sql(statement, file)
+    if hint := query_hint(_COMMENT.sub("", text)):
+        screen.warn(hint)
     arguments = [query] if query else []
     whole_query = query_of(arguments, extract, extract_regex)
     rows_max = _ROWS_SHOWN if screen.is_terminal and not everything else None
@@ -128,8 +134,10 @@ def _read_sql(argument: str | None, file: str) -> str:
         raise UsageError("the SQL is missing; try millstream sql 'describe logs' --since 1h")
     try:
         if file not in ("", "-"):
-            return Path(file).read_text(encoding="utf-8-sig")
+            return with_line_feeds(decode_text(Path(file).read_bytes()))
         text = sys.stdin.read() if argument is None or argument == "-" else argument
         return text.encode().decode("utf-8-sig")
     except UnicodeError:
         raise UsageError("the SQL is not valid UTF-8") from None
+    except ValueError as error:
+        raise UsageError(f"{file}: {error}") from None

@@ -75,8 +75,11 @@ from millstream_server.search.results.samples.merge import _POINTS_MAX
 from millstream_server.search.results.streams.merge import ITEMS_MAX
 from millstream_server.search.traces import tree
 from millstream_server.security.authentication.jwt import claims, verification
-from millstream_server.security.serving.changes import PASSWORD_BYTES_MAX
+from millstream_server.security.serving.limits import PASSWORD_BYTES_MAX
 from millstream_server.security.single_sign_on import sessions
+from millstream_server.shipper.journal import printed_lines
+from millstream_server.sql import command as sql_command
+from millstream_server.sql import database
 from tools.generators.reference.markdown import NOTE, readable
 
 
@@ -128,6 +131,22 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Fields in a listing | {pruning.FIELDS_MAX:,}, with {call._TOP_MAX:,} values each and {_size(_LISTED_BYTES_MAX)} of values in total |
 | Patterns in a result | {listing._LIMIT_MAX:,} |
 | The view of a trace | its first {tree.SPANS_MAX:,} spans and {tree.LINES_MAX:,} lines |
+
+## SQL
+
+The limits of [searches](#searches) apply to the lines that `millstream sql` reads.
+
+{head}
+| DuckDB's memory | {database._MEMORY_LIMIT}, unless the SQL begins with `set memory_limit = '4GB';`. Larger sorts and joins spill to `$TMPDIR`. |
+| DuckDB's threads | {database._THREADS_MAX} |
+| Lines | the free space in `$TMPDIR`, where they are compressed |
+| Rows on a terminal | {sql_command._ROWS_SHOWN}, unless `--all` is set |
+
+## The journal
+
+{head}
+| The binary fields of an entry | {_size(printed_lines.BINARY_BYTES_MAX)} in total, and then {_size(printed_lines.VALUE_BYTES_MIN)} of each further field. A longer field is truncated, and ends with a note of its size. |
+| The text fields of an entry | No limit. An entry above the topic's `max.message.bytes` is split into several records. |
 
 ## Loki's queries
 

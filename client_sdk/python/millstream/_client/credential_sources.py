@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from millstream._client.secrets import TOKEN_BYTES_MAX, TOKEN_RULE, is_token, masked
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
+from millstream._text.secret_files import secret_in
 
 _log = get_logger("millstream.reach")
 
@@ -93,7 +94,9 @@ class TokenFile(CredentialSource):
             if not stat.S_ISREG(os.stat(self._path).st_mode):
                 raise InvalidConfigError(f"{name} is not a regular file")
             with open(self._path, "rb") as file:
-                token = file.read(2 * TOKEN_BYTES_MAX).decode("utf-8-sig", "replace").strip()
+                token = secret_in(file.read(4 * TOKEN_BYTES_MAX), name)
+        except ValueError as error:
+            raise InvalidConfigError(f"{name} must contain one token, but {error}") from None
         except OSError as error:
             raise unreadable_file("token.file", self._path, error) from None
         if not token:

@@ -7,8 +7,11 @@ AWS's shared files, which it does not read.
 import configparser
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from urllib.parse import urlsplit
 
+from millstream._text.decoding import decode_text, with_line_feeds
+from millstream._text.reporting import check_literal_value
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.location import check_endpoint, check_region
 
@@ -110,6 +113,23 @@ def _s3_keys(values: Mapping[str, str]) -> dict[str, str]:
     return keys
 
 
+def _parsed_file(path: str) -> configparser.RawConfigParser:
+    """Parse one of AWS's shared files. As for AWS's tools, an unreadable file is empty."""
+    parser = configparser.RawConfigParser(strict=False)
+    try:
+        with suppress(OSError), open(path, "rb") as file:
+            parser.read_string(with_line_feeds(decode_text(file.read())))
+    except ValueError as error:
+        problem = str(error)
+    except configparser.MissingSectionHeaderError as error:
+        problem = f"line {error.lineno} precedes the first section, such as [default]"
+    except configparser.ParsingError as error:  # Its message quotes the line.
+        problem = f"line {error.errors[0][0]} is not key = value"
+    else:
+        return parser
+    raise StoreError(StoreErrorCause.MISCONFIGURED, f"{path} is not a valid INI file: {problem}")
+
+
 def _profile(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the selected profile of AWS's shared files, with its names in upper case."""
     selected = _first(environment, "AWS_PROFILE")
@@ -123,15 +143,11 @@ def _profile(environment: Mapping[str, str]) -> dict[str, str]:
         ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
     ):
         path = environment.get(variable) or (f"{home}/.aws/{file}" if home else "")
-        parser = configparser.RawConfigParser(strict=False)
-        try:
-            parser.read(path, encoding="utf-8")
-        except (configparser.Error, UnicodeError):
-            raise StoreError(
-                StoreErrorCause.MISCONFIGURED, f"{path} is not a valid INI file"
-            ) from None
+        parser = _parsed_file(path)
         for section in filter(parser.has_section, (name, f"profile {name}")):
             profile |= {key.upper(): value for key, value in parser.items(section)}
+            for key, value in parser.items(section):
+                check_literal_value(f"{path}, {key} of [{section}]", value)
     if selected and "AWS_ACCESS_KEY_ID" not in profile:
         raise StoreError(
             StoreErrorCause.CREDENTIALS,

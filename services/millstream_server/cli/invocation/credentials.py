@@ -4,6 +4,7 @@ import getpass
 import sys
 from collections.abc import Mapping
 
+from millstream._text.reporting import check_literal_value
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.properties import with_standard_names
 
@@ -19,6 +20,8 @@ _SETTINGS = ("token", "token.file", *_PASSWORD_SETTINGS)
 
 def from_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the credentials in the environment as client settings. Empty variables are unset."""
+    for name in _VARIABLES:
+        check_literal_value(name, environment.get(name, ""))
     return {key: environment[name] for name, key in _VARIABLES.items() if environment.get(name)}
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream._text.reporting import FILES_LOGGER
 from millstream_server.cli.invocation import credentials, sessions
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
@@ -404,8 +405,8 @@ class _LogHandler(logging.Handler):
 def _set_up_sdk_log(output: Output) -> None:
     """Hide the SDK's log unless -v is set, because commands report their own errors.
 
-    Two kinds of warnings stay visible: that a node is unreachable, because the command may retry
-    for a while, and that records are skipped or read again.
+    Three kinds of warnings stay visible: that a node is unreachable, because the command may retry
+    for a while, that records are skipped or read again, and that a file has a probable mistake.
     """
     verbosity = output.verbosity
     levels = (logging.ERROR, logging.INFO, logging.DEBUG)
@@ -414,6 +415,7 @@ def _set_up_sdk_log(output: Output) -> None:
     if not output.quiet:
         for name in ("millstream.reach", "millstream.offsets"):
             logging.getLogger(name).setLevel(min(logger.level, logging.WARNING))
+    logging.getLogger(FILES_LOGGER).setLevel(logging.WARNING)
     logging.lastResort = _LogHandler(logging.WARNING)
     if verbosity and not logger.handlers:
         logger.addHandler(_LogHandler())

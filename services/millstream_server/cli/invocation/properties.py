@@ -2,13 +2,9 @@
 
 import os
 import re
-import tomllib
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.runtime.text.properties import parse_properties
-from millstream_server.runtime.text.text_files import decode_text
 
 BOOTSTRAP = "bootstrap.servers"
 #: `millstream setup server` writes this file.
@@ -70,29 +66,21 @@ def parse_assignments(items: Iterable[str], flag: str) -> dict[str, str]:
 def read_properties_file(path: str) -> dict[str, str]:
     """Read client properties from a file: TOML if its name ends in ``.toml``, ``key=value`` lines
     otherwise. Raises UsageError if it cannot be read."""
+    # Imported here, because a command without settings may not need the SDK at all.
+    from millstream._client.config import standard_name
+    from millstream_server.runtime.text.settings_files import parse_settings
+
     try:
         with open(path, "rb") as file:
             data = file.read()
     except OSError as error:
         raise UsageError(f"cannot read --config {path}: {error.strerror}") from None
+    is_toml = path.lower().endswith(".toml")
     try:
-        if path.lower().endswith(".toml"):
-            return _from_toml(decode_text(data))
-        return parse_properties(decode_text(data, fallback="latin-1"))
-    except (ValueError, tomllib.TOMLDecodeError) as error:
+        settings = parse_settings(data, path, is_toml=is_toml, standard_name=standard_name)
+    except ValueError as error:
         raise UsageError(f"--config {path}: {error}") from None
-
-
-def _from_toml(text: str) -> dict[str, str]:
-    return {key: _text(value) for key, value in _flatten(tomllib.loads(text), "")}
-
-
-def _flatten(table: Mapping[str, Any], prefix: str) -> Iterable[tuple[str, Any]]:
-    for name, value in table.items():
-        if isinstance(value, Mapping):
-            yield from _flatten(value, f"{prefix}{name}.")
-        else:
-            yield prefix + name, value
+    return {setting.name: _text(setting.value) for setting in settings}
 
 
 def _text(value: object) -> str:

@@ -20,7 +20,7 @@ from millstream_server.kafka.admin.changes import errors_into
 from millstream_server.kafka.protocol.messages import create_acls, delete_acls, describe_acls
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.kafka.security.service import Service, invalid
-from millstream_server.security.serving.changes import ACLS_PER_REQUEST_MAX
+from millstream_server.security.serving.limits import ACLS_PER_REQUEST_MAX
 from millstream_server.security.serving.servicer import SecurityServicer
 
 _T = TypeVar("_T")

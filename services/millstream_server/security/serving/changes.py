@@ -24,10 +24,9 @@ from millstream_protocol.v1.metadata_command_pb2 import (
 )
 from millstream_server.security.authentication import scram
 from millstream_server.security.authentication.tokens import hash_of
+from millstream_server.security.serving.limits import ACLS_PER_REQUEST_MAX, password_problem
 from millstream_server.security.serving.provider_users import suspension
 
-PASSWORD_BYTES_MAX = 1024
-ACLS_PER_REQUEST_MAX = 1000
 NAMES_PER_REQUEST_MAX = 1000
 _SALT_BYTES_MAX = 128
 _DAY_MS = 86_400_000
@@ -45,8 +44,8 @@ def check_user_change(request: pb.AlterUserRequest) -> None:
     ]
     if bool(request.password) == bool(mechanisms):
         raise _invalid("set either a password, or changes for individual mechanisms")
-    if len(request.password.encode()) > PASSWORD_BYTES_MAX or "\0" in request.password:
-        raise _invalid(f"a password can have {PASSWORD_BYTES_MAX} bytes, and no null character")
+    if problem := password_problem(request.password):
+        raise _invalid(problem)
     if request.password and ":" in request.name:
         raise _invalid(
             f"the user {request.name!r} cannot have a password, because HTTP's Basic scheme does "

@@ -5,9 +5,13 @@ import pytest
 from millstream_server.runtime.text.properties import parse_properties
 
 
+def values_in(text):
+    return {name: value for _, name, value, _ in parse_properties(text)}
+
+
 def test_properties_files_as_kafka_reads_them():
     text = "# comment\n! too\nacks = all\nssl.ca.location: /a=b\nbootstrap.servers=a:1,\\\nb:2\n\n"
-    assert parse_properties(text) == {
+    assert values_in(text) == {
         "acks": "all",
         "ssl.ca.location": "/a=b",
         "bootstrap.servers": "a:1,b:2",
@@ -16,7 +20,7 @@ def test_properties_files_as_kafka_reads_them():
 
 def test_a_line_without_a_key_is_named():
     with pytest.raises(ValueError, match="line 2"):
-        parse_properties("a=1\nnonsense\n")
+        values_in("a=1\nnonsense\n")
 
 
 @pytest.mark.parametrize(
@@ -34,9 +38,9 @@ def test_a_line_without_a_key_is_named():
     ],
 )
 def test_comments_end_with_their_line_and_others_may_go_on(text: str, read: dict[str, str]) -> None:
-    assert parse_properties(text) == read
+    assert values_in(text) == read
 
 
 @pytest.mark.parametrize("line", ["a.b host:1", "a.b\thost:1", "a.b = host\\:1", "a.b:host:1"])
 def test_every_separator_of_java_is_read(line):
-    assert parse_properties(line) == {"a.b": "host:1"}
+    assert values_in(line) == {"a.b": "host:1"}

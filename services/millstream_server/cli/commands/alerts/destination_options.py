@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream._text.decoding import decode_text, with_line_feeds
+from millstream._text.secret_files import secret_in
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.invocation.failures import UsageError
@@ -176,12 +178,15 @@ def read_secret(path: Path) -> str:
     """Return the URL, key or header value in a file. Raises OSError or UsageError."""
     if any(part.lower() in ("http:", "https:", "smtp:", "smtps:") for part in path.parts):
         raise UsageError("a URL was given in place of the file that holds it")
-    return path.read_text("utf-8-sig", "replace").strip()
+    try:
+        return secret_in(path.read_bytes(), str(path))
+    except ValueError as error:
+        raise UsageError(f"{path}: {error}") from None
 
 
 def read_body(path: Path) -> str:
     """Return the template in a file, without its last line break. Raises OSError or UsageError."""
     try:
-        return path.read_text("utf-8-sig").removesuffix("\n")
-    except UnicodeDecodeError:
-        raise UsageError(f"{path} is not UTF-8 text") from None
+        return with_line_feeds(decode_text(path.read_bytes())).removesuffix("\n")
+    except ValueError as error:
+        raise UsageError(f"{path} is not UTF-8 text: {error}") from None

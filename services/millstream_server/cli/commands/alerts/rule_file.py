@@ -21,6 +21,7 @@ from millstream_server.cli.commands.alerts.options import (
 from millstream_server.cli.invocation.durations import duration_ms, duration_or_zero_ms
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping
+from millstream_server.cli.invocation.yaml_scalars import Label, Query
 from millstream_server.logs.parsers.definitions.block_text import without_final_breaks
 
 _Names = str | tuple[str, ...]
@@ -82,7 +83,7 @@ class DeclaredRule(YamlMapping, frozen=True):
 
     name: str
     topics: _Names
-    query: str = ""
+    query: Query = ""
     stats: str = ""
     above: int | float | None = None
     silence: bool = False
@@ -94,7 +95,7 @@ class DeclaredRule(YamlMapping, frozen=True):
     keep_firing: _Duration = 0
     remind: _Duration = 0
     to: _Names = ()
-    labels: dict[str, str | bool | int] = field(default_factory=dict)
+    labels: dict[str, Label] = field(default_factory=dict)
     description: str = ""
     extract: str | tuple[str, ...] = ()
     extract_regex: str | tuple[str, ...] = ()

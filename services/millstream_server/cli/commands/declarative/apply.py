@@ -27,6 +27,7 @@ from millstream_server.cli.commands.security.users import (
     warn_if_unknown,
 )
 from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.security.serving.limits import ACLS_PER_REQUEST_MAX
 
 if TYPE_CHECKING:
     from millstream import Acl, Admin, Policy, PolicyEffect
@@ -91,7 +92,7 @@ def apply(
 
     file = Path(path).absolute()
     declaration = parse_declaration(file.read_bytes(), path)
-    acls = list(dict.fromkeys(acl for entry in declaration.acls for acl in entry.expanded()))
+    acls = declaration.expanded_acls()
     passwords = {}
     for user in declaration.users:
         check_password_name(user.name)
@@ -242,7 +243,8 @@ def _add_acls(invocation: Invocation, admin: "Admin", acls: Sequence["Acl"]) -> 
     if not acls:
         return
     if not invocation.dry_run:
-        admin.create_acls(acls)
+        for start in range(0, len(acls), ACLS_PER_REQUEST_MAX):
+            admin.create_acls(acls[start : start + ACLS_PER_REQUEST_MAX])
     verb = "would add" if invocation.dry_run else "added"
     invocation.output.note(f"{verb} these ACLs:{acl_output.acl_lines(acls)}")
 

@@ -9,6 +9,7 @@ from msgspec import Meta, field
 from millstream import Acl, Parser, Policy, TopicInfo
 from millstream._units import without_unit
 from millstream_metadata.security.acls import normalized_host
+from millstream_metadata.security_records import ITEMS_MAX
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.commands.alerts.rule_file import RuleFile
 from millstream_server.cli.commands.dashboards.dashboard_file import DeclaredDashboard
@@ -21,6 +22,7 @@ from millstream_server.cli.commands.security.resources import (
 )
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping, parse_yaml
+from millstream_server.cli.invocation.yaml_scalars import NumberLabel, Query
 
 _Count = Annotated[int, Meta(ge=1, lt=2**31)]
 
@@ -101,7 +103,7 @@ class DeclaredParser(YamlMapping, frozen=True):
 
     name: str
     topics: str | tuple[str, ...] = ()
-    where: str = ""
+    where: Query = ""
     pattern: str = ""
     regex: str = ""
     nginx: str = ""
@@ -109,7 +111,7 @@ class DeclaredParser(YamlMapping, frozen=True):
     logback: str = ""
     time_layout: str = ""
     timezone: str = ""
-    levels: dict[str | int, str] = field(default_factory=dict)
+    levels: dict[NumberLabel, str] = field(default_factory=dict)
 
     def resolved(self) -> Parser:
         """Return the parser."""
@@ -133,7 +135,7 @@ class DeclaredPolicy(YamlMapping, frozen=True):
 
     name: str
     topics: str | tuple[str, ...]
-    where: str = ""
+    where: Query = ""
     mask: str | tuple[str, ...] = ()
     fields: str | tuple[str, ...] = ()
     regexes: str | tuple[str, ...] = ()
@@ -179,6 +181,16 @@ class Declaration(YamlMapping, frozen=True):
     policies: tuple[DeclaredPolicy, ...] = ()
     alerts: DeclaredAlerts = DeclaredAlerts()
     dashboards: tuple[DeclaredDashboard, ...] = ()
+
+    def expanded_acls(self) -> list[Acl]:
+        """Return the distinct ACLs. Raises UsageError."""
+        acls = list(dict.fromkeys(acl for entry in self.acls for acl in entry.expanded()))
+        if len(acls) > ITEMS_MAX:
+            raise UsageError(
+                f"the file declares {len(acls)} ACLs, one for each resource and operation, but a "
+                f"cluster can have at most {ITEMS_MAX}: use prefixes such as shop.*"
+            )
+        return acls
 
 
 def parse_declaration(content: bytes, source: str) -> Declaration:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from millstream import Admin, MillstreamError, TopicInfo
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.admin.retention_estimates import Effects, effects_of
@@ -37,7 +38,8 @@ class TopicChange:
 
 def plan_topics(admin: Admin, topics: Sequence[DeclaredTopic]) -> list[TopicChange]:
     """Validate all topics, and change nothing. Raises CommandError and MillstreamError."""
-    names = {topic.name for topic in topics} & {topic.name for topic in admin.list_topics()}
+    counts = {topic.name: len(topic.partitions) for topic in admin.list_topics()}
+    names = {topic.name for topic in topics} & counts.keys()
     found = {topic.name: topic for topic in admin.describe_topics(names)}
     conflicts = [
         text
@@ -58,7 +60,17 @@ def plan_topics(admin: Admin, topics: Sequence[DeclaredTopic]) -> list[TopicChan
             if error.code.startswith("INVALID_"):
                 raise CommandError(message, exit_code_of(error)) from error
             raise
+    _check_partition_total(topics, counts)
     return changes
+
+
+def _check_partition_total(topics: Sequence[DeclaredTopic], counts: Mapping[str, int]) -> None:
+    """Raise CommandError if the topics fit into the cluster only one at a time. A topic without a
+    declared count has at least one partition."""
+    wanted = {topic.name: topic.partitions or counts.get(topic.name, 1) for topic in topics}
+    total, most = sum({**counts, **wanted}.values()), ClusterDefaults().partition_count_max
+    if total > max(most, sum(counts.values())):
+        raise CommandError(f"the cluster would have {total} partitions, but {most} is the limit")
 
 
 def _plan(admin: Admin, topic: DeclaredTopic, existing: TopicInfo | None) -> TopicChange:

@@ -108,7 +108,7 @@ def erase(
 def _read_query() -> str:
     if sys.stdin.isatty():
         return str(typer.prompt("Query", hide_input=True, err=True))
-    query = sys.stdin.read().strip()
+    query = sys.stdin.read().removeprefix("\ufeff").strip()
     if "\n" in query:
         raise UsageError("stdin has several lines, but a query has one; join them with OR")
     return query

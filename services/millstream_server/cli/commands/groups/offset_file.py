@@ -12,10 +12,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.records.positions import PartitionId
 
 _JSON = re.compile(r"\{|\[\s*([{\]]|$)")
-_YAML = re.compile(r"(---\s+)?- \w+:")
+_YAML = re.compile(r"(#.*\n\s*)*+(---\s+)?- (\{\s*)?\w+:")
 _SPACE = re.compile(r"\s*")
 # Spreadsheets and data frames may add ".0". In "1.000" the dot may separate thousands.
 _WHOLE_NUMBER = re.compile(r"\+?([0-9]{1,19})(\.00?)?")
@@ -65,14 +66,14 @@ class _ColumnIndexes:
 _WITHOUT_HEADER = {3: _ColumnIndexes(0, 1, 2, None, 3), 4: _ColumnIndexes(1, 2, 3, 0, 4)}
 
 
-def parse_offsets(text: str, group: str) -> OffsetFile:
+def parse_offsets(text: str, group: str, source: str = "the file") -> OffsetFile:
     """Parse the offset of each partition. If the file has several groups, only the offsets of
     ``group`` are used. Raises ValueError."""
     found = OffsetFile()
     if _JSON.match(text.strip()):
-        entries = list(_from_documents(_json_documents(text), group))
+        entries = list(_from_documents(_json_documents(text, found.notes), group))
     elif _YAML.match(text.strip()):
-        entries = list(_from_documents(_yaml_documents(text), group))
+        entries = list(_from_documents(_yaml_documents(text, source), group))
     else:
         entries = list(_from_lines(text, found.notes))
     others: dict[str, None] = {}
@@ -110,13 +111,20 @@ def _number(where: str, name: str, value: object) -> int:
     )
 
 
-def _json_documents(text: str) -> list[Any]:
+def _json_documents(text: str, notes: list[str]) -> list[Any]:
     """Return the items of one JSON document, or of several as in JSON Lines."""
+
+    def mapping(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        last = dict(pairs)
+        replaced = (f"{key}: {json.dumps(value)}" for key, value in pairs if last[key] != value)
+        notes.extend(f"skipped {pair}, because its entry sets the key again" for pair in replaced)
+        return last
+
     items: list[Any] = []
     at = len(text) - len(text.lstrip())
     while at < len(text):
         try:
-            document, at = json.JSONDecoder().raw_decode(text, at)
+            document, at = json.JSONDecoder(object_pairs_hook=mapping).raw_decode(text, at)
         except ValueError as error:
             raise ValueError(f"it is not valid JSON: {error}") from None
         items += document if isinstance(document, list) else [document]
@@ -125,13 +133,13 @@ def _json_documents(text: str) -> list[Any]:
     return items
 
 
-def _yaml_documents(text: str) -> list[Any]:
-    import yaml
+def _yaml_documents(text: str, source: str) -> list[Any]:
+    from millstream_server.cli.invocation.yaml_file import parse_yaml
 
     try:
-        return list(yaml.safe_load(text))
-    except yaml.YAMLError as error:
-        raise ValueError(f"it is not valid YAML: {' '.join(str(error).split())}") from None
+        return parse_yaml(text.encode(), source, list[Any])
+    except UsageError as error:
+        raise ValueError(f"it is not valid YAML: {error.message}") from None
 
 
 def _from_documents(items: list[Any], group: str) -> Iterator[_OffsetEntry]:

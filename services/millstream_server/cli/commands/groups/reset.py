@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream._text.decoding import decode_text
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.groups.offset_file import parse_offsets
 from millstream_server.cli.commands.groups.reset_plan import (
@@ -20,7 +21,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.runtime.text.text_files import decode_text
 from millstream_server.runtime.text.time_formats import parse_duration_ms, parse_timestamp_ms
 
 _COLUMNS = (
@@ -183,7 +183,7 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
             # Excel saves CSV in the system's code page. Topic names and numbers are ASCII, so they
             # are read correctly even if that is not Windows-1252.
             text = decode_text(given[name].read_bytes(), fallback="cp1252")
-            found = parse_offsets(text, group)
+            found = parse_offsets(text, group, str(given[name]))
             return ResetTarget("listed", offsets=found.offsets, notes=found.notes)
     except (OSError, ValueError) as error:
         raise UsageError(f"--{name.replace('_', '-')}: {error}") from None

@@ -41,7 +41,7 @@ def hash_value(
 def _read_value() -> str:
     if sys.stdin.isatty():
         return str(typer.prompt("Value", hide_input=True, err=True))
-    value = sys.stdin.read().rstrip("\r\n")
+    value = sys.stdin.read().removeprefix("\ufeff").rstrip("\r\n")
     if "\n" in value:
         raise UsageError("stdin has several lines, but the command hashes one value")
     return value

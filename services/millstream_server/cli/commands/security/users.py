@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from millstream._text.decoding import decode_text
+from millstream._text.reporting import check_literal_value
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
-from millstream_server.runtime.text.text_files import decode_text
+from millstream_server.security.serving.limits import password_problem
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -147,4 +149,7 @@ def _single_line(data: bytes, source: str) -> str:
         raise UsageError(f"{source} contains no password: provide one, or pass --generate")
     if "\n" in password or "\r" in password:
         raise UsageError(f"{source} has several lines, but must contain only the password")
+    if problem := password_problem(password):
+        raise UsageError(f"{source}: {problem}")
+    check_literal_value(source, password)
     return password

@@ -275,7 +275,7 @@ def test_a_file_is_applied_once_and_prunes_only_its_own_rules(run, admin):
         (FILE.replace("CHAT_URL", "UNSET_URL"), "environment variable UNSET_URL"),
         (FILE.replace("pager.url", "'$URL'"), "in place of the file"),
         (FILE.replace("urlEnv: CHAT_URL", "url: '$URL"), "line "),
-        ("", "Expected `object`"),
+        ("", "file is empty"),
     ],
 )
 def test_a_file_with_one_mistake_changes_nothing(run, admin, text, message):

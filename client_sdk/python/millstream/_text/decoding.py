@@ -33,6 +33,13 @@ def decode_text(data: bytes, *, fallback: str = "") -> str:
     except UnicodeDecodeError as error:
         if fallback and not start:
             return data.decode(fallback, errors="replace")
+        line = data[start : start + error.start].decode(encoding).count("\n") + 1
         raise ValueError(
-            f"it is not valid {encoding.upper()} at byte {start + error.start}"
+            f"it is not valid {encoding.upper()} at byte {start + error.start}, in line {line}; "
+            "save it as UTF-8"
         ) from None
+
+
+def with_line_feeds(text: str) -> str:
+    """Replace the line endings of Windows and of classic Mac OS."""
+    return text.replace("\r\n", "\n").replace("\r", "\n")
