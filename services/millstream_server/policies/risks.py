@@ -6,6 +6,7 @@ risks of a mask are therefore ``warnings``, which clients of every version show 
 
 from collections.abc import Iterator
 
+from millstream._text.slips import query_hint
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_server.cluster.topic_policies import removes_lines
 from millstream_server.policies.definitions import normalized_regex
@@ -98,11 +99,18 @@ def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]
     kept = _normalized_values(policy.mask)
     if lost := [value for value in _normalized_values(replaced.mask) if value not in kept]:
         yield f"The policy {policy.name} will no longer mask: {', '.join(lost)}."
+    yield from condition_warnings(policy)
     if any("\n" in regex for regex in policy.mask.regexes):
         yield (
             "A regular expression contains a line break, so it matches only text that has one too. "
             "Write several expressions as a list, or an intended line break as \\n."
         )
+
+
+def condition_warnings(policy: pb.Policy) -> Iterator[str]:
+    """Yield a warning if the quotes in the condition of a policy do not work as quotes."""
+    if hint := query_hint(policy.where):
+        yield f"The policy {policy.name} may match the wrong lines. {hint}"
 
 
 def _normalized_values(mask: pb.MaskAction) -> list[str]:

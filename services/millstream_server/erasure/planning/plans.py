@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from operator import attrgetter
 
+from millstream._text.slips import query_hint
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
@@ -57,6 +58,8 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
     has_range = wanted.HasField("since_ms") and wanted.HasField("until_ms")
     if has_range and wanted.since_ms >= wanted.until_ms:
         raise ServiceError(Reason.INVALID_REQUEST, "until_ms must be later than since_ms")
+    if about_quotes := query_hint(wanted.query):  # This hint does not quote the query.
+        return [about_quotes]
     if not hints_about(wanted.query):
         return []
     return [

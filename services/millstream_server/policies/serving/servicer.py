@@ -25,7 +25,7 @@ from millstream_server.cluster.unconfirmed_policies import is_unconfirmed, would
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.policies.definitions import checked_policy, mask_rule
-from millstream_server.policies.risks import stored_risks
+from millstream_server.policies.risks import condition_warnings, stored_risks
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
@@ -127,6 +127,8 @@ class PolicyServicer:
         response = pb.ApplyPoliciesResponse(
             created=Action.CREATED.names_in(actions), updated=Action.UPDATED.names_in(actions)
         )
+        for policy in request.policies:
+            response.warnings.extend(condition_warnings(policy))
         if records and not request.validate_only:
             response.warnings.extend(map(_fenced_warning, await self._brokers.confirm()))
         return response

@@ -24,6 +24,7 @@ import operator
 import re
 from functools import lru_cache
 
+from millstream._text.slips import query_hint
 from millstream_server.logs.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
@@ -150,6 +151,9 @@ def hints_about(text: str) -> list[foreign_syntax.Hint]:
     QueryError."""
     parser = _Parser(text)
     parser.parse()
+    if about_quotes := query_hint(text):
+        # Such quotes do not join their words, so the parser cannot know which terms they concern.
+        parser.hints.insert(0, foreign_syntax.Hint(about_quotes, parser.has_negations))
     return sorted(dict.fromkeys(parser.hints), key=lambda hint: not hint.is_negated)[:_HINTS_MAX]
 
 
@@ -222,6 +226,7 @@ class _Parser:
         self._patterns = 0
         self._unicode_classes = 0
         self._negations = 0
+        self.has_negations = False
         self.has_negated_fields = False
         self.has_exact_terms = False
         self.has_secret_terms = False
@@ -245,6 +250,7 @@ class _Parser:
             if self._next():
                 raise QueryError("this parenthesis was not opened", self._at)
         except QueryError as error:
+            advice = query_hint(self._text) or advice
             if advice is None:
                 raise
             raise QueryError(f"{error.problem}. {advice}", error.position) from None
@@ -305,6 +311,7 @@ class _Parser:
             where = f"before {token}" if token else "at the end"
             raise QueryError(f"a word or a condition is missing {where}", start)
         if self._skip("NOT"):
+            self.has_negations = True
             self._negations += 1
             term = self._unary(depth + 1)
             self._negations -= 1
@@ -483,6 +490,7 @@ class _Parser:
         if sign in _COMPARISONS:
             return self._placed(self._comparison(field, _COMPARISONS[sign]))
         is_negated = sign.startswith("!")
+        self.has_negations |= is_negated
         self._negations += is_negated
         if sign.endswith("~"):
             term = self._placed(self._pattern(field))

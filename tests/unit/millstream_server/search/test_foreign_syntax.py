@@ -103,3 +103,32 @@ def test_an_error_in_a_pasted_line_says_how_to_search_for_the_line():
 def test_hints_are_limited_and_those_about_negated_terms_come_first():
     hints = hints_about("a:1 a:1 b:1 c:1 d:1 NOT (x e:1) level!=eror f:1")
     assert [one.is_negated for one in hints] == [True, True, False, False, False]
+
+
+@pytest.mark.parametrize(
+    ("text", "advice", "is_negated"),
+    [
+        ("\u201ctimed out\u201d", "curly quotes", False),
+        ("NOT \u201etimed out\u201c", "curly quotes", True),
+        ("service!=\u2018shop\u2019", "curly quotes", True),
+        ("service in (\u201ca\u201d, b)", "curly quotes", False),
+        ("word=<\u201c502\u201d>", "curly quotes", False),
+        ("can\u2019t", "curly quotes", False),
+        ('message=""timed out""', "doubled quotes", False),
+    ],
+)
+def test_quotes_that_do_not_quote_get_a_hint(text, advice, is_negated):
+    hint = hints_about(text)[0]
+    assert advice in hint.text
+    assert hint.is_negated == is_negated
+
+
+@pytest.mark.parametrize("text", ['"said \u201chi\u201d"', 'user="" a', "can't won't"])
+def test_curly_quotes_inside_straight_quotes_and_empty_values_get_no_hint(text):
+    assert not hints_about(text)
+
+
+@pytest.mark.parametrize("text", ['"timed out\u201d', "extract=<\u201ctook <ms>\u201d>"])
+def test_an_error_names_the_curly_quotes_that_cause_it(text):
+    with pytest.raises(QueryError, match="curly quotes"):
+        parse_query(text)

@@ -9,6 +9,7 @@ import re
 from itertools import chain, product
 from math import prod
 
+from millstream._text.slips import query_hint
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import is_level_field
 from millstream_server.logs.parsers.definitions.errors import FormatError, error_at
@@ -50,6 +51,8 @@ class _Parser:
         return alternatives
 
     def _error(self, problem: str) -> FormatError:
+        if hint := query_hint(self._text):
+            problem = f"{problem}. {hint}"
         return FormatError(f"in the condition, {error_at(self._text, self._at, problem)}")
 
     def _next(self) -> str:

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from millstream._text.slips import query_hint
 from millstream.v1 import parser_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
@@ -87,10 +88,12 @@ class Trials:
             newest_first=True,
             limit=LINES_MAX,
         )
+        hints = list(filter(None, [query_hint(record.parser.where)]))
         if not request.topics:
             entries = ", ".join(record.parser.topics)
             readable = " that you may read" if caller.access.enforced else ""
-            return pb.TestParserResponse(warnings=[f"No topic{readable} matches {entries} yet."])
+            hints.append(f"No topic{readable} matches {entries} yet.")
+            return pb.TestParserResponse(warnings=hints)
         with self._searches.admitted():
             found = await self._find(request, caller)
             if may_hide_lines(image.catalog.parsers.values(), rule):
@@ -102,7 +105,7 @@ class Trials:
             topics = {line.topic for line in found.lines}
             stored_rules = {topic: rules_for(image, topic, log_topics) for topic in topics}
             response = await self._run(TrialTask(rule, found.lines, stored_rules), caller)
-        response.warnings.extend(found.warnings)
+        response.warnings.extend([*hints, *found.warnings])
         response.failures.extend(found.failures)
         return response
 

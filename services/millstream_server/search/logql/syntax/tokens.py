@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple, TypeVar
 
+from millstream._text.slips import CURLY_QUOTES
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.regexes import REGEXES_MAX, regex_for
 from millstream_server.search.logql.strings import unquote
@@ -173,7 +174,10 @@ class Tokens:
         """Return the error for a next token that does not fit the description."""
         token = self.peek()
         found = repr(token.text[:40]) if token.text else "the end of the query"
-        return self.error(_ADVICE.get(token.text, f"expected {description}, found {found}"), token)
+        problem = _ADVICE.get(token.text, f"expected {description}, found {found}")
+        if token.kind == "invalid" and token.text in CURLY_QUOTES:
+            problem = "curly quotes are not allowed; use straight double quotes or backticks"
+        return self.error(problem, token)
 
     def reject(self, unsupported: dict[str, str]) -> None:
         """Raise an error if the next token begins one of these constructs, with its advice."""
