@@ -20,9 +20,9 @@ x-node: &node
 x-environment: &environment
   MILLSTREAM_CLUSTER__ID: millstream-compose
   MILLSTREAM_CONTROLLER__QUORUM__VOTERS: 1@metadata-1:9092,2@metadata-2:9092,3@metadata-3:9092
-  MILLSTREAM_LISTENERS: 0.0.0.0:9092
+  MILLSTREAM_LISTENERS: "[::]:9092"
   # Metadata nodes ignore it. The others advertise it with the host of their gRPC address.
-  MILLSTREAM_KAFKA__LISTENER: 0.0.0.0:9093
+  MILLSTREAM_KAFKA__LISTENER: "[::]:9093"
   MILLSTREAM_ADMIN__LISTENER: 0.0.0.0:9644
   MILLSTREAM_PLAINTEXT__ALLOW: "true"
   MILLSTREAM_DEFAULT__REPLICATION__FACTOR: "3"
@@ -66,7 +66,7 @@ services:
       MILLSTREAM_NODE__ID: "11"
       MILLSTREAM_PROCESS__ROLES: broker
       MILLSTREAM_ADVERTISED__LISTENERS: broker-1:9092
-      MILLSTREAM_SYSLOG__LISTENER: 0.0.0.0:5514
+      MILLSTREAM_SYSLOG__LISTENER: "[::]:5514"
     # Loki's senders on the host find the HTTP API at their usual port.
     ports: ["127.0.0.1:3100:9092", "127.0.0.1:5514:5514/udp"]
     volumes: ["broker-1:/var/lib/millstream", "archive:/archive"]

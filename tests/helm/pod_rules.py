@@ -83,10 +83,9 @@ def check_pods(objects: Objects) -> dict[str, NodeConfig]:
             if config.voters.get(config.node_id) != own:
                 raise CheckError(f"{pod.name}: its id and roles do not match the list of voters")
             configs[pod.name] = config
-        # With Parallel, a rolling update stops a pod while another is not ready. Only several
-        # metadata nodes need it, because none of them is ready without a majority.
+        # No metadata node is ready without a majority.
         first = configs[workload.pod(0).name]
-        if workload.parallel != ("metadata" in first.process_roles and len(first.voters) > 1):
+        if "metadata" in first.process_roles and len(first.voters) > 1 and not workload.parallel:
             raise CheckError(f"{workload.name} has the wrong podManagementPolicy")
     _check_ports(objects, manifests)
     return configs

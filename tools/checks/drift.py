@@ -19,6 +19,7 @@ _OF_A_RELEASE = {
     "app.kubernetes.io/version",
     "helm.sh/chart",
     "checksum/settings",
+    "checksum/template",
     "namespace",
 }
 # These are compared by their effect, which is the configuration and the arguments of each pod.

@@ -248,6 +248,11 @@ networkPolicy:
   # The peers that may connect to the admin port, which serves metrics without authentication. Empty: all.
   scrapers: []
 
+# Parallel or OrderedReady, under which a stuck pod keeps all higher ones from starting. Several metadata nodes always use Parallel.
+# Empty: an existing StatefulSet keeps its policy, and a new one gets Parallel. `helm template` cannot tell them apart and renders
+# OrderedReady, so set Parallel for a new installation with a tool such as Argo CD.
+podManagementPolicy: ""
+
 podDisruptionBudget:
   # Let Kubernetes evict only one pod of each StatefulSet at a time.
   enabled: true
@@ -273,6 +278,7 @@ serviceAccount:
   # Such as eks.amazonaws.com/role-arn, for access to the archive.
   annotations: {}
 
+# In the nodes' pods, fsGroupChangePolicy defaults to OnRootMismatch.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -293,5 +299,7 @@ maintenance:
   allowWeakerAuth: false
   # Allow another archive.url, or none. Copy the whole archive first, or its records are unreadable.
   allowArchiveChange: false
+  # Stop no pod. Each pod gets the new values when you delete it, so that you can repair an unready pod first.
+  holdUpdate: false
   # The name of a metadata node's pod that lost its disk, and may format a new one.
   replaceLostDisk: ""

@@ -36,11 +36,13 @@ metadata:
 spec:
   serviceName: millstream-broker
   replicas: 3
-  # With Parallel, a rolling update would stop a broker while another one is not ready. A broker
-  # becomes ready without the other brokers, so they can also start one after another.
+  # Kubernetes cannot change this in an existing StatefulSet. New installations should add components/parallel.
   podManagementPolicy: OrderedReady
   updateStrategy:
     type: RollingUpdate
+    # Without this, a pod that is deleted during an update returns with the old template.
+    rollingUpdate:
+      partition: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: millstream
@@ -63,6 +65,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -94,6 +97,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: MILLSTREAM_STATEFULSET_REVISION
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['controller-revision-hash']
             - name: MILLSTREAM_NODE__ID
               value: "20$(POD_INDEX)"
             - name: MILLSTREAM_PROCESS__ROLES
@@ -108,6 +115,8 @@ spec:
           volumeMounts: &mounts
             - name: data
               mountPath: /var/lib/millstream
+            - name: temporary-files
+              mountPath: /tmp
           resources: &small
             requests:
               cpu: 100m
@@ -154,6 +163,9 @@ spec:
               memory: 1Gi
             limits:
               memory: 3Gi
+      volumes:
+        - name: temporary-files
+          emptyDir: {}
   volumeClaimTemplates:
     # The API server adds apiVersion, kind and volumeMode, so GitOps tools would report their absence as a difference.
     - apiVersion: v1

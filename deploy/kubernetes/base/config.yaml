@@ -10,7 +10,8 @@ data:
   MILLSTREAM_CONTROLLER__QUORUM__VOTERS: >-
     100@millstream-metadata-0.millstream-metadata:9092,101@millstream-metadata-1.millstream-metadata:9092,102@millstream-metadata-2.millstream-metadata:9092
   MILLSTREAM_DATA__DIR: /var/lib/millstream
-  MILLSTREAM_LISTENERS: 0.0.0.0:9092
+  # Both ports accept IPv4 and IPv6.
+  MILLSTREAM_LISTENERS: "[::]:9092"
   MILLSTREAM_ADMIN__LISTENER: 0.0.0.0:9644
   MILLSTREAM_PLAINTEXT__ALLOW: "true"
   MILLSTREAM_LOG__FORMAT: json

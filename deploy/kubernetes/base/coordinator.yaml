@@ -36,11 +36,13 @@ metadata:
 spec:
   serviceName: millstream-coordinator
   replicas: 2
-  # With Parallel, a rolling update would stop a coordinator while another one is not ready. A coordinator
-  # becomes ready without the other coordinators, so they can also start one after another.
+  # Kubernetes cannot change this in an existing StatefulSet. New installations should add components/parallel.
   podManagementPolicy: OrderedReady
   updateStrategy:
     type: RollingUpdate
+    # Without this, a pod that is deleted during an update returns with the old template.
+    rollingUpdate:
+      partition: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: millstream
@@ -63,6 +65,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -94,6 +97,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: MILLSTREAM_STATEFULSET_REVISION
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['controller-revision-hash']
             - name: MILLSTREAM_NODE__ID
               value: "30$(POD_INDEX)"
             - name: MILLSTREAM_PROCESS__ROLES
@@ -108,6 +115,8 @@ spec:
           volumeMounts: &mounts
             - name: data
               mountPath: /var/lib/millstream
+            - name: temporary-files
+              mountPath: /tmp
           resources: &small
             requests:
               cpu: 100m
@@ -157,4 +166,6 @@ spec:
       volumes:
         # A coordinator keeps nothing that is not in the log; its folder only holds its identity.
         - name: data
+          emptyDir: {}
+        - name: temporary-files
           emptyDir: {}

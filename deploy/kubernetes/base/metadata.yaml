@@ -40,6 +40,9 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
+    # Without this, a pod that is deleted during an update returns with the old template.
+    rollingUpdate:
+      partition: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: millstream
@@ -62,6 +65,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -93,6 +97,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: MILLSTREAM_STATEFULSET_REVISION
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['controller-revision-hash']
             - name: MILLSTREAM_NODE__ID
               value: "10$(POD_INDEX)"
             - name: MILLSTREAM_PROCESS__ROLES
@@ -107,6 +115,8 @@ spec:
           volumeMounts: &mounts
             - name: data
               mountPath: /var/lib/millstream
+            - name: temporary-files
+              mountPath: /tmp
           resources: &small
             requests:
               cpu: 100m
@@ -153,6 +163,9 @@ spec:
               memory: 512Mi
             limits:
               memory: 1Gi
+      volumes:
+        - name: temporary-files
+          emptyDir: {}
   volumeClaimTemplates:
     # The API server adds apiVersion, kind and volumeMode, so GitOps tools would report their absence as a difference.
     - apiVersion: v1

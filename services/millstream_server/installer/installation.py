@@ -158,13 +158,13 @@ def _new_text(host: str) -> str:
         )
     holders.check_host(host)
     try:
-        socket.getaddrinfo(host, None)
+        addresses = [str(found[4][0]) for found in socket.getaddrinfo(host, None)]
     except socket.gaierror:
         raise UsageError(
             f"cannot resolve {host}: add it to DNS, or pass this machine's IP address"
         ) from None
     identity = _first_identity()
-    settings = node_settings.first_settings(host, identity.cluster_id, identity.node_id)
+    settings = node_settings.first_settings(host, identity.cluster_id, identity.node_id, addresses)
     return with_toml_settings(_HEADER, settings)
 
 

@@ -1,5 +1,7 @@
 """Decides which settings ``millstream setup server`` writes. This module does no I/O."""
 
+from collections.abc import Sequence
+
 from millstream_server.cli.commands.nodes.local import service_layout as layout
 from millstream_server.cli.commands.security.holders import listening_host
 from millstream_server.node.config import NodeConfig
@@ -17,9 +19,11 @@ def certificate_stem(node_id: int) -> str:
     return f"node-{node_id}"
 
 
-def first_settings(host: str, cluster_id: str, node_id: int) -> dict[str, str]:
-    """Return the settings of a new secured node."""
-    bound_host = listening_host([host])
+def first_settings(
+    host: str, cluster_id: str, node_id: int, addresses: Sequence[str] = ()
+) -> dict[str, str]:
+    """Return the settings of a new secured node, whose host resolves to these addresses."""
+    bound_host = listening_host([host, *addresses])
     return {
         "node.id": str(node_id),
         "cluster.id": cluster_id,

@@ -774,6 +774,14 @@ class NodeConfig(BaseModel):
         ge=0,
         le=86_400_000,
     )
+    statefulset_revision: str = _key(
+        "statefulset.revision",
+        "",
+        "In a Kubernetes StatefulSet, the pod's label controller-revision-hash. A starting node "
+        "then delays its readiness while an update would stop one pod although another is not "
+        "ready. It checks their admin ports.",
+        pattern=r"^[A-Za-z0-9._-]*$",
+    )
     shutdown_timeout_ms: int = _key(
         "shutdown.timeout.ms",
         30_000,

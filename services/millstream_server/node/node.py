@@ -36,6 +36,7 @@ from millstream_server.node.data_folder import DataFolder, DataFolderError, Fold
 from millstream_server.node.node_dial import dial_with
 from millstream_server.node.ports import BindError, Certificates, Ports
 from millstream_server.node.security_warnings import security_warnings
+from millstream_server.node.stateful_set import wait_until_update_may_continue
 from millstream_server.node.voters_file import VotersFile
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
@@ -121,6 +122,7 @@ class Node:
             lambda: self._ready,
             lambda: self._started,
             lambda: "" if self._broker is None else self._broker.rejection_reason(),
+            config.statefulset_revision,
         )
         self._loop_lag = LoopLag(self._metrics)
         self._budget = TimeBudget()
@@ -224,9 +226,15 @@ class Node:
         if self._coordinator is not None:
             waited_ms = self._clock.monotonic_ms() - began_ms
             await self._coordinator.wait_until_it_serves(max(0, limit_ms - waited_ms))
-        self._ready = True
-        await self._server.set_serving(READY)
+        if self._config.statefulset_revision:
+            await wait_until_update_may_continue(self._config)
+        await self._set_ready(True)
         _log.info("ready", node_id=self._config.node_id, port=self._server.port)
+
+    async def _set_ready(self, is_ready: bool) -> None:
+        assert self._server is not None
+        self._ready = is_ready
+        await self._server.set_serving(READY, serving=is_ready)
 
     async def wait_for_metadata_version(self) -> None:
         """Wait until the cluster has the highest metadata version that this node allows, and
@@ -624,6 +632,10 @@ class Node:
 
     async def _wait_for_import(self, pending: ImportWait, view: ClusterView) -> None:
         """Clients would take the missing users and topics of an empty cluster for final."""
+        if self._config.statefulset_revision and self._broker and self._metadata is None:
+            # With the policy OrderedReady, Kubernetes creates a broker only when all lower ones are
+            # ready. The last broker does not wait here, so the StatefulSet stays unready.
+            await pending.wait_for_brokers(self._set_ready)
         try:
             await pending.wait(is_first_start=self._is_new_broker)
         except ServiceError as error:

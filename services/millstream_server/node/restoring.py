@@ -1,6 +1,7 @@
 """A starting node's part in the restore of a cluster."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import structlog
@@ -59,6 +60,20 @@ class ImportWait:
         if problem and problem != self._progress.import_problem:
             _log.info("waiting for the import of the backup", reason=status)
         self._progress.import_problem = problem
+
+    async def wait_for_brokers(self, set_waiting: Callable[[bool], Awaitable[None]]) -> None:
+        """Wait while the import needs more brokers, and report when that starts and ends."""
+        if self._lacks_brokers():
+            await set_waiting(True)
+            while self._lacks_brokers():
+                await self.request()
+                await asyncio.sleep(_PAUSE_S)
+            await set_waiting(False)
+
+    def _lacks_brokers(self) -> bool:
+        image, config = self._plane.image, self._config
+        needed = config.restore_brokers or config.default_replication_factor or len(config.voters)
+        return image.awaits_import and sum(node.may_lead for node in image.nodes.values()) < needed
 
     async def wait(self, *, is_first_start: bool) -> None:
         """Wait for the import. If the cluster was used without it, a new node raises ServiceError,

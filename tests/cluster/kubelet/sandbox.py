@@ -247,6 +247,7 @@ class Loopback:
             **{mount.path: str(mounts[mount.volume]) for mount in container.mounts},
             **self._names,
             "0.0.0.0": sandbox.address,
+            "[::]": sandbox.address,
         }
 
         def translated(text: str) -> str:

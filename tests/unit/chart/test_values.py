@@ -329,7 +329,7 @@ def test_the_examples_in_the_manual_work(tmp_path):
 
 def test_a_tag_may_be_a_whole_number_but_no_fraction():
     for option in ("--set", "--set-json"):
-        assert '"millstream:1234567"' in helm("template", CHART, option, "image.tag=1234567")
+        assert "image: millstream:1234567\n" in helm("template", CHART, option, "image.tag=1234567")
     with pytest.raises(CheckError, match="Write the tag in quotes"):
         render_chart("--set-json", "image.tag=1.10")
 
@@ -502,7 +502,5 @@ def test_the_syslog_service_reaches_ports_that_only_brokers_open():
     for name, workload in of_kind(objects, "StatefulSet").items():
         [container] = workload["spec"]["template"]["spec"]["containers"]
         opened = {(port["containerPort"], port.get("protocol")) for port in container["ports"]}
-        listens = {"name": "MILLSTREAM_SYSLOG__LISTENER", "value": "0.0.0.0:5514"} in container[
-            "env"
-        ]
+        listens = {"name": "MILLSTREAM_SYSLOG__LISTENER", "value": "[::]:5514"} in container["env"]
         assert (targets <= opened) == listens == (name == "millstream-broker")

@@ -31,7 +31,7 @@ addresses instead, because their ports need arithmetic. Takes (list ROOT WORKLOA
 {{- $root := first . -}}
 {{- $external := $root.Values.external -}}
 {{- $settings := dict
-  "listeners" "EXTERNAL://0.0.0.0:19092"
+  "listeners" "EXTERNAL://[::]:19092"
   "listener.name.external.tls.enable" $external.tls.enabled
   "listener.name.external.authentication.mode" (include "millstream.externalAuthentication" $root)
 -}}
@@ -41,7 +41,7 @@ addresses instead, because their ports need arithmetic. Takes (list ROOT WORKLOA
   {{- $_ := set $settings "advertised.listeners" (printf "EXTERNAL://%s:9092" $host) -}}
 {{- end -}}
 {{- if $root.Values.kafka.enabled -}}
-  {{- $_ := set $settings "kafka.listener" "EXTERNAL://0.0.0.0:19093" -}}
+  {{- $_ := set $settings "kafka.listener" "EXTERNAL://[::]:19093" -}}
   {{- $_ = set $settings "kafka.advertised.listener" (printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc:9093%s" (last .).name ($balanced | ternary (printf ",EXTERNAL://%s:9093" $host) "")) -}}
 {{- end -}}
 {{- if $external.tls.enabled -}}

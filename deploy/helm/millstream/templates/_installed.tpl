@@ -2,6 +2,7 @@
 The state of a workload in Kubernetes, as a JSON object. Takes (list ROOT WORKLOAD). Some procedures delete the StatefulSet before
 the upgrade, so each fact also has a source that outlives it.
   hasStatefulSet  whether the StatefulSet exists
+  policy          its podManagementPolicy
   replicas        the number of pods that have data
   variables       the environment of the pods
   hasTls          whether the pods use TLS; absent if there is neither a StatefulSet nor a pod
@@ -23,6 +24,7 @@ the upgrade, so each fact also has a source that outlives it.
 {{- with (lookup "apps/v1" "StatefulSet" $namespace $workload.name).spec -}}
   {{- $pod = .template.spec -}}
   {{- $_ := set (set $state "hasStatefulSet" true) "replicas" .replicas -}}
+  {{- $_ = set $state "policy" .podManagementPolicy -}}
   {{- range .volumeClaimTemplates -}}
     {{- $_ = set $state "storage" (dict "size" .spec.resources.requests.storage "className" .spec.storageClassName) -}}
   {{- end -}}

@@ -8,7 +8,10 @@
 [ "$POD_INDEX" -lt {{ $workload.voters }} ] || export MILLSTREAM_PROCESS__ROLES=broker,coordinator
 {{- end }}
 {{- if and $values.external.enabled (eq $values.external.type "NodePort") $workload.hasClients }}
-{{- $host := $values.external.nodePort.host | default "$HOST_IP" }}
+{{- $host := $values.external.nodePort.host | default "$host" }}
+{{- if not $values.external.nodePort.host }}
+case $HOST_IP in *:*) host="[$HOST_IP]" ;; *) host=$HOST_IP ;; esac
+{{- end }}
 port=$$(({{ add $values.external.nodePort.first $workload.nodePort }} + 2 * POD_INDEX))
 export MILLSTREAM_ADVERTISED__LISTENERS="$MILLSTREAM_ADVERTISED__LISTENERS,EXTERNAL://{{ $host }}:$port"
 {{- if $values.kafka.enabled }}
@@ -37,6 +40,8 @@ command:
 {{- $values := $root.Values -}}
 {{- $name := include "millstream.fullname" $root -}}
 {{- $fields := dict "POD_INDEX" "metadata.labels['apps.kubernetes.io/pod-index']" "POD_NAME" "metadata.name" "POD_NAMESPACE" "metadata.namespace" -}}
+{{- /* Images before 0.7.0 reject an unknown variable with two underscores, but ignore this one. */ -}}
+{{- $_ := set $fields "MILLSTREAM_STATEFULSET_REVISION" "metadata.labels['controller-revision-hash']" -}}
 {{- if and $values.external.enabled (not (include "millstream.externalHost" (list $root ""))) -}}
   {{- $_ := set $fields "HOST_IP" "status.hostIP" -}}
 {{- end -}}
@@ -81,6 +86,10 @@ securityContext:
 volumeMounts:
   - name: data
     mountPath: /var/lib/millstream
+  {{- if include "millstream.needsTemporaryFolder" . }}
+  - name: temporary-files
+    mountPath: /tmp
+  {{- end }}
   {{- if and (include "millstream.readsArchive" (list $root $workload.roles)) ($values.archive).existingClaim }}
   - name: archive
     mountPath: {{ include "millstream.archiveFolder" $root | quote }}
@@ -93,6 +102,17 @@ volumeMounts:
   {{- with $values.extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- end -}}
+
+{{/* Nothing if the values already mount a volume at /tmp. Commands such as `millstream backup` write there. */}}
+{{- define "millstream.needsTemporaryFolder" -}}
+{{- $root := first . -}}
+{{- $paths := list -}}
+{{- range $root.Values.extraVolumeMounts }}{{ $paths = append $paths (clean .mountPath) }}{{ end -}}
+{{- if and (include "millstream.readsArchive" (list $root (last .).roles)) ($root.Values.archive).existingClaim -}}
+  {{- $paths = append $paths (include "millstream.archiveFolder" $root) -}}
+{{- end -}}
+{{- if not (has "/tmp" $paths) }}true{{ end -}}
 {{- end -}}
 
 {{/*

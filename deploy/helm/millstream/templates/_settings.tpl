@@ -18,7 +18,7 @@
 {{- $brokers := include "millstream.workloadWith" (list . "broker") | fromJson -}}
 {{- /* The factors are explicit, so that a topic waits for its brokers instead of getting fewer replicas. */ -}}
 {{- $factor := min 3 (int $brokers.replicas) -}}
-{{- /* plaintext.allow is needed even with TLS, because the admin port never uses TLS. */ -}}
+{{- /* plaintext.allow is needed even with TLS, because the admin port never uses TLS. On 0.0.0.0, that port accepts IPv6 too. */ -}}
 {{- $settings := dict
   "data.dir" "/var/lib/millstream"
   "admin.listener" "0.0.0.0:9644"
@@ -73,11 +73,11 @@ Takes (list ROOT WORKLOAD).
 {{- $settings := dict
   "node.id" (printf "%s$(POD_INDEX)" $workload.idPrefix)
   "process.roles" $workload.roles
-  "listeners" (list "0.0.0.0:9092")
+  "listeners" (list "[::]:9092")
   "advertised.listeners" (list (printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc:9092" $workload.name))
 -}}
 {{- if and $values.kafka.enabled $workload.hasClients -}}
-  {{- $_ := set $settings "kafka.listener" (list "0.0.0.0:9093") -}}
+  {{- $_ := set $settings "kafka.listener" (list "[::]:9093") -}}
 {{- end -}}
 {{- if and $values.console.enabled (has "broker" $workload.roles) -}}
   {{- $origins := $values.console.origins -}}
@@ -92,7 +92,7 @@ Takes (list ROOT WORKLOAD).
 {{- end -}}
 {{- if has "broker" $workload.roles -}}
   {{- range include "millstream.syslogPorts" $root | fromJsonArray -}}
-    {{- $_ := set $settings .setting (printf "0.0.0.0:%v" .containerPort) -}}
+    {{- $_ := set $settings .setting (printf "[::]:%v" .containerPort) -}}
     {{- with $values.syslog.user }}{{ $_ = set $settings "syslog.user" (replace "$" "$$" .) }}{{ end -}}
   {{- end -}}
 {{- end -}}

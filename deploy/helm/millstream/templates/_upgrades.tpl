@@ -44,6 +44,10 @@ An upgrade with --set or --values drops the earlier values, such as auth.enabled
 Going from {{ $installed.replicas }} to {{ .replicas }} brokers loses the replicas on the last pods. To keep them, set {{ .component }}.replicas={{ $installed.replicas }}. To remove them, run `millstream broker decommission` for them, and then set maintenance.allowScaleDown=true.
   {{- end }}
   {{- include "millstream.droppedRetention" (list $ $workload $installed) }}
+  {{- /* A change of tls.enabled stops all pods anyway. */}}
+  {{- if eq (dig "hasTls" $.Values.tls.enabled $installed) $.Values.tls.enabled }}
+    {{- include "millstream.unsafeUpdate" (list $ $workload) }}
+  {{- end }}
   {{- include "millstream.changedArchive" (list $ $installed) }}
   {{- with $installed.storage }}
     {{- if ne (.className | default "") ($workload.storage.className | default "") }}
@@ -86,6 +90,9 @@ These values drop the setting {{ $name }}={{ $before }}, and its default keeps d
   {{- $selected := printf "--namespace %s --selector app.kubernetes.io/name=millstream,app.kubernetes.io/instance=%s" $.Release.Namespace $.Release.Name }}
   {{- if and (hasKey $installed "hasTls") (ne $installed.hasTls $.Values.tls.enabled) }}
 A rolling update cannot change tls.enabled, because nodes with and without TLS cannot connect. Stop the cluster first with `kubectl delete statefulset,pod {{ $selected }} --cascade=foreground`, which keeps its data.
+  {{- end }}
+  {{- if and $installed.policy (ne $installed.policy (include "millstream.podManagementPolicy" (list $ $workload))) }}
+Kubernetes cannot change podManagementPolicy in a StatefulSet. Run `kubectl delete statefulset --namespace {{ $.Release.Namespace }} {{ .name }} --cascade=orphan`, which keeps the pods running, and upgrade again.
   {{- end }}
   {{- if and $installed.hasStatefulSet $installed.growth }}
 Kubernetes cannot change {{ .component }}.storage.size in a StatefulSet. Expand each volume claim, run `kubectl delete statefulset --namespace {{ $.Release.Namespace }} {{ .name }} --cascade=orphan`, which keeps the pods running, and upgrade again.

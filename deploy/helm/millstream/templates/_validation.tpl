@@ -22,7 +22,7 @@ The shape combined needs at least three pods, but node.replicas is {{ $first.rep
 {{- end }}
 
 {{- $owners := dict
-  "^(node\\.id|process\\.roles|controller\\.quorum\\.voters|data\\.dir|admin\\.listener|plaintext\\.allow)$" "shape"
+  "^(node\\.id|process\\.roles|controller\\.quorum\\.voters|data\\.dir|admin\\.listener|plaintext\\.allow|statefulset\\.revision)$" "shape"
   "^cluster\\.id$" "clusterId"
   "^((advertised\\.)?listeners|listener\\.name\\..*)$" "external"
   "^kafka\\.(advertised\\.)?listener$" "kafka and external"

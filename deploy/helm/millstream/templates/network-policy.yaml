@@ -28,6 +28,10 @@ spec:
       {{- with .Values.networkPolicy.scrapers }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- /* During an update, a node checks the readiness of the others. */}}
+        - podSelector:
+            matchLabels:
+              {{- include "millstream.selector" $ | nindent 14 }}
       {{- end }}
     {{- if (.Values.syslog).sourceRanges }}
     - ports:

@@ -13,7 +13,7 @@ patches:
         path: /spec/template/spec/containers/0/env/-
         value:
           name: MILLSTREAM_KAFKA__LISTENER
-          value: 0.0.0.0:9093
+          value: "[::]:9093"
       - op: add
         path: /spec/template/spec/containers/0/ports/-
         value:

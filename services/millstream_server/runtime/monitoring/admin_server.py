@@ -32,6 +32,8 @@ from millstream_server.runtime.web.response import respond_text
 from millstream_server.runtime.web.routes import HttpRoute, RouteTable, any_request
 from millstream_server.runtime.web.static_files import accepts_gzip
 
+#: The header in which a ready node reports its setting statefulset.revision.
+REVISION_HEADER = b"millstream-revision"
 _DISCARD_BODIES = Limits(message_bytes_max=0)
 _REQUEST_TIMEOUT_S = 5.0
 _CONNECTIONS_MAX = 64
@@ -118,6 +120,7 @@ class AdminServer:
         is_ready: Callable[[], bool],
         has_started: Callable[[], bool] = lambda: True,
         rejection_reason: Callable[[], str] = lambda: "",
+        revision: str = "",
     ) -> None:
         """``rejection_reason`` returns why the node rejects appends, or an empty string if it
         accepts them. A node that rejects appends stays ready, because it still serves consumers and
@@ -126,6 +129,7 @@ class AdminServer:
         self._has_started = has_started
         self._is_ready = is_ready
         self._rejection_reason = rejection_reason
+        self._ready_fields = [(REVISION_HEADER, revision.encode())] if revision else []
         self._server: asyncio.Server | None = None
         self._connections: set[AcceptedConnection] = set()
         # Not the budget of the other ports, so that probes never wait for clients.
@@ -142,13 +146,15 @@ class AdminServer:
         """Listen; return the port. Raises OSError if the address is in use."""
         where: dict[str, Any] = {"host": host, "port": port}
         if host in EVERYWHERE and socket.has_dualstack_ipv6():
-            # IPv4 and IPv6, as on the gRPC port: probes may use any address of a pod.
+            # Probes may use any address of a pod.
             everywhere = ("::", port)
             where = {
                 "sock": socket.create_server(
                     everywhere, family=socket.AF_INET6, dualstack_ipv6=True
                 )
             }
+        elif host in EVERYWHERE:
+            where["host"] = "0.0.0.0"
         self._server = await asyncio.get_running_loop().create_server(self._new_connection, **where)
         bound: int = self._server.sockets[0].getsockname()[1]
         return bound
@@ -193,6 +199,7 @@ class AdminServer:
     async def _readiness(self, context: _AdminContext) -> None:
         if self._is_ready():
             reason = self._rejection_reason()
-            context.respond(200, f"ready, but rejects writes: {reason}" if reason else "ready")
+            text = f"ready, but rejects writes: {reason}" if reason else "ready"
+            respond_text(context.request, context.exchange, 200, self._ready_fields, text)
         else:
             context.respond(503, "not ready")

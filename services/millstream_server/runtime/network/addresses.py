@@ -7,10 +7,8 @@ from urllib.parse import unquote, urlsplit
 from millstream_metadata.security.acls import normalized_host
 
 _PORT_MAX = 65535
-# The addresses at which a server that listens on all interfaces is reachable from its own machine.
-_LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 #: The IPv4 and IPv6 wildcard addresses.
-EVERYWHERE = frozenset(_LOOPBACK_OF)
+EVERYWHERE = frozenset({"0.0.0.0", "::"})
 
 
 def split_address(address: str) -> tuple[str, int]:
@@ -85,5 +83,6 @@ def is_protected_url(text: str) -> bool:
 
 
 def own_address(listener_host: str, port: int) -> str:
-    """The address at which a process can connect to its own listener."""
-    return join_address(_LOOPBACK_OF.get(listener_host, listener_host), port)
+    """The address at which a process can connect to its own listener. A listener on ``[::]``
+    accepts IPv4 too, and ``::1`` is missing where IPv6 is disabled."""
+    return join_address("127.0.0.1" if listener_host in EVERYWHERE else listener_host, port)

@@ -31,8 +31,11 @@ _Connection = TypeVar("_Connection", bound=asyncio.BaseProtocol)
 
 def bind_sockets(address: str, kind: socket.SocketKind) -> list[socket.socket]:
     """Bind a non-blocking TCP or UDP socket to each IP address of a host, all with the same port.
-    Raises RuntimeError, which is caused by an OSError."""
+    ``[::]`` covers IPv4 too, even if the kernel has no IPv6. Raises RuntimeError, which is caused
+    by an OSError."""
     host, port = split_address(address)
+    if host == "::" and not _has_ipv6():
+        host = "0.0.0.0"
     sockets: list[socket.socket] = []
     is_dual_stack = False
     try:
@@ -59,6 +62,14 @@ def bind_sockets(address: str, kind: socket.SocketKind) -> list[socket.socket]:
             endpoint.close()
         raise RuntimeError(f"Failed to bind to address {address}: {error}") from error
     return sockets
+
+
+def _has_ipv6() -> bool:
+    try:
+        socket.socket(socket.AF_INET6).close()
+    except OSError as error:
+        return error.errno != errno.EAFNOSUPPORT
+    return True
 
 
 class TcpListener:

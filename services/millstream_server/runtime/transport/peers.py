@@ -55,9 +55,11 @@ def _distinguished_name(parts: Sequence[Iterable[tuple[str, str]]]) -> str:
 
 
 def address_of(name: Any) -> str:
-    """Format a socket address as a gRPC peer string."""
+    """Format a socket address as a gRPC peer string. An IPv4 client of a socket on ``[::]`` keeps
+    its IPv4 address."""
     if not isinstance(name, tuple):
         return f"unix:{name or ''}"
-    if ":" in name[0]:
-        return f"ipv6:%5B{name[0]}%5D:{name[1]}"
-    return f"ipv4:{name[0]}:{name[1]}"
+    host = name[0].removeprefix("::ffff:") if "." in name[0] else name[0]
+    if ":" in host:
+        return f"ipv6:%5B{host}%5D:{name[1]}"
+    return f"ipv4:{host}:{name[1]}"

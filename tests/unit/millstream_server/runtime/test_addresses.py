@@ -51,7 +51,7 @@ def test_the_host_of_a_peer_has_no_port_and_no_brackets(peer: str, host: str) ->
 
 def test_a_process_that_listens_on_all_addresses_connects_to_itself_on_loopback() -> None:
     assert own_address("0.0.0.0", 9092) == "127.0.0.1:9092"
-    assert own_address("::", 9092) == "[::1]:9092"
+    assert own_address("::", 9092) == "127.0.0.1:9092"
     assert own_address("10.0.0.5", 9092) == "10.0.0.5:9092"
 
 

@@ -55,10 +55,11 @@ def parse_node(text: str) -> NodeHolder:
 
 
 def listening_host(hosts: Sequence[str]) -> str:
-    """Return the host that a node binds to if clients reach it under these names."""
+    """Return the host that a node binds to if clients reach it under these names and
+    addresses."""
     if all(map(is_loopback, hosts)):
         return "127.0.0.1" if hosts[0] == "localhost" else hosts[0]
-    return "::" if ":" in hosts[0] else "0.0.0.0"
+    return "::" if any(":" in host for host in hosts) else "0.0.0.0"
 
 
 def check_host(host: str) -> None:
