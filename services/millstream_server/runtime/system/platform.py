@@ -286,6 +286,10 @@ def prefer_as_oom_victim() -> None:
 
 # ---- processors and memory
 
+# Counters of memory.stat. See admin-guide/cgroup-v2 and cgroup-v1/memory in the kernel's manual.
+_UNRECLAIMABLE_V2 = ("anon", "shmem", "sock", "kernel_stack", "pagetables", "slab_unreclaimable")
+_UNRECLAIMABLE_V1 = ("total_rss", "total_shmem")
+
 
 def usable_processors() -> int:
     """Return the number of processors that this process can keep busy. On Linux, its affinity and
@@ -306,16 +310,43 @@ def cpu_limit(process_folder: Path) -> float:
 
 def usable_memory_bytes() -> int:
     """Return the machine's memory, or the lower limit of this process's container or service."""
-    physical_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return int(min(physical_bytes, memory_limit(Path("/proc/self"))))
+    return int(min(_physical_memory_bytes(), memory_limit(Path("/proc/self"))))
+
+
+def _physical_memory_bytes() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def memory_limit(process_folder: Path) -> float:
     """Like ``cpu_limit``, for the bytes of memory."""
     try:
-        return min(map(_memory_quota, _cgroups(process_folder, "memory")), default=math.inf)
+        return min(map(memory_quota, _cgroups(process_folder, "memory")), default=math.inf)
     except (OSError, ValueError):
         return math.inf
+
+
+def memory_cgroups(process_folder: Path) -> list[Path]:
+    """Return the cgroups whose limits a process can reach before the machine's memory runs out."""
+    try:
+        found = _cgroups(process_folder, "memory")
+        return [cgroup for cgroup in found if memory_quota(cgroup) < _physical_memory_bytes()]
+    except (OSError, ValueError):
+        return []
+
+
+def unreclaimable_bytes(cgroup: Path) -> int:
+    """Return a cgroup's memory without the caches that the kernel drops at the limit. Raises
+    OSError."""
+    counters = map(str.split, (cgroup / "memory.stat").read_text().splitlines())
+    is_v2 = (cgroup / "memory.max").exists()
+    names = _UNRECLAIMABLE_V2 if is_v2 else _UNRECLAIMABLE_V1
+    return sum(int(value) for name, value in counters if name in names)
+
+
+def anonymous_bytes(pid: int) -> int:
+    """Return the resident memory of a process that belongs to no file. Raises OSError."""
+    _size, resident, shared, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
+    return (resident - shared) * resource.getpagesize()
 
 
 def _cgroups(process_folder: Path, controller: str) -> Iterator[Path]:
@@ -354,7 +385,8 @@ def _cpu_quota(cgroup: Path) -> float:
     return math.inf if quota_us in ("max", "-1") else int(quota_us) / int(period_us)
 
 
-def _memory_quota(cgroup: Path) -> float:
+def memory_quota(cgroup: Path) -> float:
+    """Return the memory limit of one cgroup in bytes, or infinity. Raises OSError."""
     for name in ("memory.max", "memory.limit_in_bytes"):  # cgroup v2 and v1
         if (cgroup / name).exists():
             quota = (cgroup / name).read_text().strip()

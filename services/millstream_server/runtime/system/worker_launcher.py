@@ -13,12 +13,14 @@ import subprocess
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 import structlog
 
 from millstream_server.runtime.system import worker_parent
 from millstream_server.runtime.system.platform import (
     CAN_FORK,
+    memory_cgroups,
     message_socket_pair,
     signal_group,
     usable_processors,
@@ -43,7 +45,9 @@ _WITHOUT_THREADS = {"OPENBLAS_NUM_THREADS": "1", "JE_ARROW_MALLOC_CONF": "backgr
 _log = structlog.get_logger()
 
 
-def _spawn(module: str, niceness: int, stdin: socket.socket) -> subprocess.Popen[bytes]:
+def _spawn(
+    module: str, niceness: int, stdin: socket.socket, *arguments: Path
+) -> subprocess.Popen[bytes]:
     defaults = {
         # Arrow would otherwise size its thread pool for all processors of a container's host.
         "OMP_NUM_THREADS": str(usable_processors()),
@@ -54,7 +58,7 @@ def _spawn(module: str, niceness: int, stdin: socket.socket) -> subprocess.Popen
     }
     # A separate process group does not receive the Ctrl-C that stops the broker.
     process = subprocess.Popen(
-        command_for(module),
+        [*command_for(module), *arguments],
         stdin=stdin.fileno(),
         process_group=0,
         env={**defaults, **os.environ, **_WITHOUT_THREADS},
@@ -86,7 +90,8 @@ class _Parent:
         self._socket, theirs = message_socket_pair()
         with theirs:
             try:
-                self._process = _spawn(worker_parent.__name__, 0, theirs)
+                cgroups = memory_cgroups(Path("/proc/self"))
+                self._process = _spawn(worker_parent.__name__, 0, theirs, *cgroups)
             except OSError:
                 self._socket.close()
                 raise

@@ -20,9 +20,10 @@ import socket
 import struct
 import sys
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from importlib import import_module
+from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 from millstream_server.runtime.system.platform import (
@@ -32,8 +33,11 @@ from millstream_server.runtime.system.platform import (
     show_command,
     trim_heap,
 )
+from millstream_server.runtime.system.worker_memory import MemoryGuard
 
 EXIT_CODE = struct.Struct("<i")
+#: Replaces the exit code of a worker that the ``MemoryGuard`` has killed.
+OUT_OF_MEMORY = 256
 _REQUEST_BYTES_MAX = 4096
 _REAP_PERIOD_MS = 5
 
@@ -78,12 +82,13 @@ class _Request(NamedTuple):
 
 
 class _Parent:
-    def __init__(self) -> None:
+    def __init__(self, cgroups: Sequence[Path]) -> None:
         self._broker = socket.socket(fileno=os.dup(0))
         # By the descriptor of its lease, each worker is in one of these. The last two have its id.
         self._requested: dict[int, _Request] = {}
         self._running: dict[int, int] = {}
         self._killed: dict[int, int] = {}
+        self._guard = MemoryGuard(cgroups, self._running.values)
 
     def run(self) -> None:
         """Serve the broker until it closes the socket."""
@@ -124,6 +129,7 @@ class _Parent:
             if next(request.preparation, False):
                 return
             self._running[lease] = self._fork(request)
+            self._guard.watch()
         except Exception:  # noqa: BLE001 - the other workers must keep running
             traceback.print_exc()
             _report_exit(lease, 1)
@@ -160,7 +166,9 @@ class _Parent:
             reaped, status = os.waitpid(pid, options)
             if reaped:
                 del self._killed[lease]
-                _report_exit(lease, os.waitstatus_to_exitcode(status))
+                exit_code = os.waitstatus_to_exitcode(status)
+                _report_exit(lease, OUT_OF_MEMORY if pid in self._guard.victims else exit_code)
+                self._guard.victims.discard(pid)
 
 
 def _preparation(kind: WorkerKind) -> Iterator[bool]:
@@ -193,12 +201,13 @@ def _report_exit(lease: int, exit_code: int) -> None:
 
 
 def main() -> None:
-    """Fork workers until the broker closes the socket."""
+    """Fork workers until the broker closes the socket. The arguments are the folders of the cgroups
+    whose memory limits the workers must not reach."""
     gc.disable()  # The cycle collector would add a tenth to the time of the imports.
     # If the broker was started with this signal ignored, the kernel would discard the exit codes.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     prefer_as_oom_victim()
-    _Parent().run()
+    _Parent(list(map(Path, sys.argv[1:]))).run()
 
 
 if __name__ == "__main__":

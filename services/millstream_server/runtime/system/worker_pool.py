@@ -1,7 +1,7 @@
 """A pool of worker processes, for work that would hold Python's global interpreter lock.
 
-The processes start on demand, and exit after some time without work. If memory runs short, the
-kernel kills them first. A task fails only if its worker exits after it has received the task.
+The processes start on demand, and exit after some time without work. If memory runs short, they are
+killed first. A task fails only if its worker exits after it has received the task.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ import structlog
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.system.fair_queue import FairQueue
 from millstream_server.runtime.system.worker_launcher import WorkerLauncher
-from millstream_server.runtime.system.worker_parent import WorkerKind
+from millstream_server.runtime.system.worker_parent import OUT_OF_MEMORY, WorkerKind
 from millstream_server.runtime.system.worker_process import LENGTH
 
 _IDLE_S = 600
@@ -211,11 +211,11 @@ class WorkerPool:
         except OSError as error:  # This includes TimeoutError.
             exit_code = await worker.close()
             if was_idle and isinstance(error, _NOT_RECEIVED):
-                _log.warning("an idle worker exited", pool=self._name, exit_code=exit_code)
+                _log.warning("an idle worker exited", pool=self._name, reason=_ending(exit_code))
                 return await self._run_on(None, task, result)
             if not result.done():
-                _log.warning("a worker exited", pool=self._name, exit_code=exit_code)
-                message = f"a {self._name} worker exited with code {exit_code}"
+                _log.warning("a worker exited", pool=self._name, reason=_ending(exit_code))
+                message = f"a {self._name} worker {_ending(exit_code)}"
                 _fail(result, ServiceError(Reason.UNAVAILABLE, message))
             return None
         except asyncio.CancelledError:
@@ -243,6 +243,15 @@ async def _run_unless_cancelled(
         finally:
             is_running = False
             result.remove_done_callback(start_timeout)
+
+
+def _ending(exit_code: int) -> str:
+    if exit_code == OUT_OF_MEMORY:
+        return (
+            "ran out of memory: ask for less at a time, or raise the memory limit of the broker's "
+            "container or service"
+        )
+    return f"exited with code {exit_code}"
 
 
 def _stopping() -> ServiceError:

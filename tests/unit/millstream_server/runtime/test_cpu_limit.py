@@ -52,6 +52,17 @@ def test_the_memory_limit_is_the_lowest_above_the_process(tmp_path, cgroups, sou
     assert memory_limit(tmp_path) == limit
 
 
+def test_only_cgroups_with_a_reachable_limit_are_watched(tmp_path):
+    files = {
+        "memory.limit_in_bytes": str(2**63 - 4096),
+        "a/memory.limit_in_bytes": "1024",
+        "a/memory.stat": "rss 1\ntotal_cache 500\ntotal_rss 20\ntotal_shmem 3",
+    }
+    create_cgroups(tmp_path, "2:memory:/a", "/", "cgroup cgroup rw,memory", files)
+    [cgroup] = platform.memory_cgroups(tmp_path)
+    assert platform.unreclaimable_bytes(cgroup) == 23
+
+
 def create_cgroups(tmp_path, cgroups, root, source, files):
     (tmp_path / "cgroup").write_text(f"{cgroups}\n")
     (tmp_path / "mountinfo").write_text(

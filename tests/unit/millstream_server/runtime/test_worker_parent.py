@@ -196,3 +196,47 @@ async def test_an_idle_worker_returns_its_free_memory(new_pool):
     before_mb = rss_megabytes(worker)
     await ask(pool, "len([b'x' * 1_000_000 for _ in range(60)]), time.sleep(0.03)")
     await until(lambda: rss_megabytes(worker) < before_mb + 20)
+
+
+@pytest.fixture
+def use_memory(tmp_path, monkeypatch):
+    """Gives the workers a cgroup of 1 GiB. The result sets the part of it that is in use."""
+
+    def use(part):
+        (tmp_path / "next").write_text(f"anon {int(part * 2**30)}\nfile {2**30}\n")
+        (tmp_path / "next").replace(tmp_path / "memory.stat")
+
+    (tmp_path / "memory.max").write_text(f"{2**30}\n")
+    use(0.8)
+    monkeypatch.setattr(worker_launcher, "memory_cgroups", lambda _: [tmp_path])
+    return use
+
+
+async def test_the_largest_worker_fails_its_task_before_the_memory_limit(
+    new_pool, use_memory, tmp_path
+):
+    small, large = new_pool(), new_pool()
+    spared, parent = await ask(small, IDS)
+    await ask(large, "globals().update(held=b'x' * 50_000_000)")
+    started = tmp_path / "started"
+    running = asyncio.create_task(ask(large, f"os.mkdir('{started}'), time.sleep(600)"))
+    await until(started.exists)
+    # The guard reads this pipe once, so the usage falls with the first worker's exit.
+    os.mkfifo(tmp_path / "pipe")
+    (tmp_path / "pipe").replace(tmp_path / "memory.stat")
+    with await asyncio.to_thread(open, tmp_path / "memory.stat", "w") as stat:
+        use_memory(0.8)
+        stat.write(f"anon {int(0.5 * 2**30)}\nshmem {int(0.4 * 2**30)}\n")
+    with pytest.raises(ServiceError, match="a test worker ran out of memory"):
+        await running
+    assert await ask(small, IDS) == [spared, parent]
+    assert await ask(large, "os.getppid()") == parent
+
+
+async def test_workers_are_killed_until_enough_memory_is_free(new_pool, use_memory):
+    pools = [new_pool(), new_pool()]
+    workers = [await ask(pool, "os.getpid()") for pool in pools]
+    use_memory(0.9)
+    await until(lambda: not any(map(is_running, workers)))
+    use_memory(0.8)
+    assert [await ask(pool, "1") for pool in pools] == [1, 1]
