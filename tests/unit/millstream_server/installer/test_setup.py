@@ -1,5 +1,6 @@
 """The parts of ``millstream setup`` that need no root. test_one_server.py runs the commands."""
 
+import socket
 import subprocess
 import sys
 import tomllib
@@ -11,11 +12,12 @@ from millstream_server.cli.invocation import properties
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import properties_of
 from millstream_server.cli.main import main
-from millstream_server.installer import node_settings, systemd
+from millstream_server.installer import installation, node_settings, systemd
 from millstream_server.installer.assignments import with_toml_settings, with_variables
 from millstream_server.installer.installation import read_https_files, with_settings
 from millstream_server.installer.invitation import Invitation
 from millstream_server.installer.ship import input_variables
+from millstream_server.node.data_folder import FolderIdentity
 from tests.fakes.certificate_authority import Authority
 from tests.programs import installed
 from tests.repository import ROOT
@@ -130,6 +132,21 @@ def test_a_renewal_keeps_the_https_port_and_a_new_port_moves_it():
     _, config = with_settings(text, node_settings.https_settings(config, 443))
     assert config.listeners == "0.0.0.0:9092,HTTPS://0.0.0.0:443"
     assert config.console_url == "https://logs.example.org"
+
+
+@pytest.mark.parametrize(
+    ("addresses", "bound"),
+    [(["192.0.2.1"], "0.0.0.0"), (["2001:db8::1"], "[::]"), (["192.0.2.1", "2001:db8::1"], "[::]")],
+)
+def test_a_server_listens_on_ipv6_if_its_name_has_such_an_address(
+    tmp_path, monkeypatch, addresses, bound
+):
+    found = [(0, 0, 0, "", (address, 0)) for address in addresses]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: found)
+    monkeypatch.setattr(installation, "NODE_FILE", tmp_path / "node.toml")
+    monkeypatch.setattr(installation, "_first_identity", lambda: FolderIdentity("c", 1))
+    _, config = with_settings(installation.starting_text("logs.example.org"), {})
+    assert (config.listeners, config.kafka_listener) == (f"{bound}:9092", f"{bound}:9093")
 
 
 def test_a_certificate_with_another_key_is_rejected(tmp_path):

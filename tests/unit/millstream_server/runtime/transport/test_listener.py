@@ -1,11 +1,13 @@
-"""A port that closes while a client connects."""
+"""A port that closes while a client connects, and the address families of a port."""
 
 import asyncio
+import errno
 import socket
 
 import pytest
 
-from millstream_server.runtime.transport.listener import TcpListener
+from millstream_server.runtime.transport.listener import TcpListener, bind_sockets
+from millstream_server.runtime.transport.peers import address_of
 
 
 class Connection(asyncio.Protocol):
@@ -30,3 +32,30 @@ async def test_a_connection_that_was_made_stays_usable_when_the_port_closes(iter
             transport.close()
             assert await asyncio.to_thread(client.recv, 100) == b"goodbye"
     assert not failed
+
+
+@pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+def test_the_ipv6_wildcard_means_ipv4_on_a_kernel_without_ipv6(monkeypatch, kind):
+    bound = []
+
+    class Ipv4Socket(socket.socket):
+        def __init__(self, family, kind=socket.SOCK_STREAM):
+            if family == socket.AF_INET6:
+                raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+            super().__init__(family, kind)
+
+        def bind(self, address):
+            bound.append(address)
+            super().bind(("127.0.0.1", 0))
+
+    monkeypatch.setattr(socket, "socket", Ipv4Socket)
+    [endpoint] = bind_sockets("[::]:9092", kind)
+    endpoint.close()
+    assert bound == [("0.0.0.0", 9092)]
+    with pytest.raises(RuntimeError, match="not supported"):
+        bind_sockets("[::1]:9092", kind)
+
+
+def test_an_ipv4_client_of_an_ipv6_socket_keeps_its_address():
+    assert address_of(("::ffff:10.0.0.1", 80, 0, 0)) == address_of(("10.0.0.1", 80))
+    assert address_of(("::ffff:1", 80, 0, 0)) == "ipv6:%5B::ffff:1%5D:80"
