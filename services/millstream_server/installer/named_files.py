@@ -10,7 +10,7 @@ from millstream_server.cli.commands.nodes.local import service_layout as layout
 from millstream_server.cli.commands.security.files import write_file
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.output import Output
-from millstream_server.installer import systemd
+from millstream_server.installer import sandbox
 from millstream_server.installer.installation import share_with_node
 from millstream_server.node.config import NodeConfig
 
@@ -21,9 +21,11 @@ def names_file(setting: str) -> bool:
 
 
 def with_absolute_paths(settings: Mapping[str, str]) -> dict[str, str]:
-    """Resolve the files of the command line, because the node has another working directory."""
+    """Resolve the paths of the command line, because the node has another working directory."""
     return {
-        name: os.path.abspath(value) if value and names_file(name) else value
+        name: os.path.abspath(value)
+        if value and (names_file(name) or name == "data.dir")
+        else value
         for name, value in settings.items()
     }
 
@@ -53,9 +55,10 @@ def hand_over(output: Output, files: Mapping[str, Path]) -> dict[str, str]:
     read. Returns the settings that name the copies. Raises OSError."""
     copies = {}
     for name, path in files.items():
-        if path.resolve().parent == layout.SETTINGS_FOLDER:
+        is_hidden = bool(sandbox.reading_problem(path))
+        if path.resolve().parent == layout.SETTINGS_FOLDER and not is_hidden:
             share_with_node(path)
-        elif systemd.is_hidden_from_services(path) or not node_can_read(path):
+        elif is_hidden or not node_can_read(path):
             copy = layout.SECURITY.path / name.removesuffix(".file")
             write_file(copy, path.read_bytes(), is_secret=True)
             share_with_node(copy)

@@ -128,6 +128,7 @@ def server(
     require_cryptography()
     from millstream_server.installer import (
         backups,
+        folders,
         installation,
         named_files,
         node_settings,
@@ -147,6 +148,10 @@ def server(
         text, config = installation.with_settings(text, listener)
     files = named_files.checked_files(config, changes)
     is_new = installation.needs_formatting(config)
+    if not systemd.has_custom_sandbox(_UNIT):
+        installed = installation.installed_config() if NODE_FILE.exists() else None
+        folders.check_folders(invocation.output, config, installed, is_new=is_new)
+    backups.check_credential_files(backup_url, config)
 
     if config.restore_from and not SECURITY.ca_path.exists():
         _warn_of_new_ca(invocation)

@@ -1,6 +1,7 @@
 """``millstream setup ship``: runs ``millstream ship`` as a service."""
 
 import getpass
+import glob
 import os
 import shlex
 import sys
@@ -15,7 +16,8 @@ import typer
 from millstream_server.cli.commands.security import files
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.installer import systemd
+from millstream_server.cli.invocation.output import Output
+from millstream_server.installer import sandbox, systemd
 from millstream_server.installer.assignments import is_assigned, set_variables, with_variables
 from millstream_server.installer.invitation import Invitation, check_topic
 
@@ -63,7 +65,7 @@ def ship(
     """
     systemd.check_can_install()
     variables = {"MILLSTREAM_CONFIG": str(_CLIENT_FILE)} | input_variables(
-        list(map(_checked_pattern, patterns or [])),
+        [checked_pattern(invocation.output, pattern) for pattern in patterns or []],
         _VARIABLES_FILE.read_text() if _VARIABLES_FILE.exists() else "",
         journal=journal,
         is_journal_copied=_JOURNAL_COPY.exists(),
@@ -116,10 +118,18 @@ def _is_journal_set_by_hand(text: str) -> bool:
     )
 
 
-def _checked_pattern(pattern: str) -> str:
+def checked_pattern(output: Output, pattern: str) -> str:
+    """Return the absolute pattern, and warn of matches that the service cannot read. Raises
+    UsageError if it can never read any."""
     absolute = os.path.abspath(pattern)
-    if systemd.is_hidden_from_services(Path(absolute)):
-        raise UsageError(f"the service cannot read {absolute}, in a home or temporary folder")
+    if systemd.has_custom_sandbox(_UNIT):
+        return absolute
+    if problem := sandbox.reading_problem(Path(absolute)):
+        raise UsageError(f"the service cannot read its input: {problem}")
+    matches = os.path.join(glob.escape(absolute), "**") if os.path.isdir(absolute) else absolute
+    for path in sorted(glob.glob(matches, recursive=True)):
+        if problem := sandbox.reading_problem(Path(path)):
+            output.warn(f"warning: the service will not send this file: {problem}")
     return absolute
 
 

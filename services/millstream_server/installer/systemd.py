@@ -4,6 +4,7 @@ The folder ``units`` is a copy of deploy/systemd, which is not part of the packa
 """
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -12,13 +13,15 @@ from pathlib import Path
 
 from millstream_server.cli.commands.security.files import write_file
 from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.installer import sandbox
 
 UNITS = Path(__file__).with_name("units")
 _INSTALLED_UNITS = Path("/etc/systemd/system")
 # How the units of the repository find the program.
 _PROGRAM_ON_PATH = "/usr/bin/env millstream"
-# ProtectHome and PrivateTmp hide these folders from the services.
-_HIDDEN_FOLDERS = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
+_SANDBOX_SETTING = re.compile(
+    r"^\s*(Protect(Home|System)|PrivateTmp|(ReadWrite|Bind|BindReadOnly)Paths)\s*=", re.MULTILINE
+)
 
 
 def check_can_install() -> None:
@@ -27,16 +30,24 @@ def check_can_install() -> None:
         raise CommandError("this machine has no systemd: run `millstream serve` or `ship` yourself")
     if os.geteuid() != 0:
         raise CommandError("installing a service needs root: run the command with sudo")
-    if is_hidden_from_services(Path(sys.prefix)):
-        raise CommandError(
-            f"Millstream is installed in {sys.prefix}, which a service cannot read: install it in "
-            "a folder such as /opt/millstream, and run the command from there"
-        )
+    if (problem := program_advice()) and not has_custom_sandbox("millstream*.service"):
+        raise CommandError(problem)
 
 
-def is_hidden_from_services(path: Path) -> bool:
-    """Return True if the path is in a home folder or a temporary folder."""
-    return any(path.resolve().is_relative_to(folder) for folder in _HIDDEN_FOLDERS)
+def program_advice() -> str:
+    """Return what to do if a service cannot run this program, or else an empty string."""
+    problem = sandbox.program_problem()
+    return problem and (
+        f"a service cannot run this installation of Millstream: {problem}. Install it in a folder "
+        "such as /opt/millstream, with a Python such as /usr/bin/python3, and run it from there"
+    )
+
+
+def has_custom_sandbox(name: str) -> bool:
+    """Return True if a drop-in file changes the folders that a unit can use. The name may be a
+    pattern."""
+    drop_ins = _INSTALLED_UNITS.glob(f"{name}.d/*.conf")
+    return any(_SANDBOX_SETTING.search(path.read_text(errors="replace")) for path in drop_ins)
 
 
 def unit_text(name: str) -> str:

@@ -27,4 +27,6 @@ def unit(
     names = sorted(path.name for path in systemd.UNITS.iterdir())
     if name not in names:
         raise UsageError(f"there is no unit {name!r}: choose one of {', '.join(names)}")
+    if name.endswith(".service") and (problem := systemd.program_advice()):
+        invocation.output.warn(f"warning: {problem}")
     invocation.output.line(systemd.unit_text(name).rstrip())

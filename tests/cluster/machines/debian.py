@@ -16,13 +16,16 @@ from tests.cluster.manual import ROOT, Example, Terminal
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 _CHANGED_FOLDERS = ("/etc", "/mnt", "/opt", "/usr/local", "/var/lib")
 _PYTHON = shlex.quote(sys.executable)
+# A service cannot use home folders and /tmp, where the tests' own files may be.
+_MOUNTS = {"/opt/python": sys.base_prefix, "/opt/source": str(ROOT)}
 # Creates the environment that pipx would, with the packages of the tests' own environment.
 _PIPX = f"""
 set -e
 venv="$PIPX_HOME/venvs/millstream"
-{_PYTHON} -m venv --without-pip "$venv"
+/opt/python/bin/python{sysconfig.get_python_version()} -m venv --without-pip "$venv"
 packages=$("$venv/bin/python" -c 'import site; print(site.getsitepackages()[0])')
-echo 'import site; site.addsitedir("{sysconfig.get_path("purelib")}")' > "$packages/tests.pth"
+echo /opt/source/services > "$packages/tests.pth"
+echo 'import site; site.addsitedir("{sysconfig.get_path("purelib")}")' >> "$packages/tests.pth"
 echo "#!$venv/bin/python" > "$venv/bin/millstream"
 echo 'import millstream_server.cli.__main__' >> "$venv/bin/millstream"
 chmod +x "$venv/bin/millstream"
@@ -42,6 +45,8 @@ def prepare(terminal: Terminal, hosts: dict[str, str]) -> None:
         layers = f"lowerdir={folder},upperdir=$PWD/upper-{index},workdir=$PWD/work-{index}"
         script.append(f"mkdir -m 755 upper-{index} work-{index}")
         script.append(f'mount -t overlay overlay -o "{layers}" {folder}')
+    for path, source in _MOUNTS.items():
+        script.append(f"mkdir -p {path}; mount --bind {shlex.quote(source)} {path}")
     script.append("mount -t tmpfs tmpfs /run")
     script.append("mount -t tmpfs -o mode=755 tmpfs /var/log")  # hides the real logs and journal
     entries = "".join(f"{address} {name}\n" for name, address in hosts.items())
