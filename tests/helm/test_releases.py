@@ -13,6 +13,7 @@ from tests.helm.rendering import CHART, CheckError, helm, render_chart, value_se
 from tests.waiting import wait_until
 
 NODES = "statefulset/millstream-node"
+BROKERS = "statefulset/millstream-broker"
 TOPIC = "provisioning.topics[0].name=logs"
 
 
@@ -60,6 +61,18 @@ class Release:
             timeout_s=TIMEOUT_S,
         )
 
+    def set_ready(self, pod, is_ready):
+        status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+        patch = json.dumps({"status": status})
+        self.kubectl("patch", "pod", pod, "--subresource=status", "--patch", patch)
+
+    def image(self, pod):
+        path = "--output=jsonpath={.spec.containers[0].image}"
+        return self.kubectl("get", "pod", pod, path, "--ignore-not-found")
+
+    def wait_for_image(self, pod, image):
+        wait_until(lambda: self.image(pod) == image, image, pause_s=0.5, timeout_s=TIMEOUT_S)
+
     def apply_and_wait(self, values, *options):
         """Run Helm with --wait, and report the status of new pods as a kubelet would."""
         ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
@@ -93,7 +106,7 @@ def release(kubeconfig):
     return Release(kubeconfig)
 
 
-@pytest.mark.parametrize(("name", "pods"), [("single", 2), ("separate-secure", 6)])
+@pytest.mark.parametrize(("name", "pods"), [("single", 2), ("separate-secure", 9)])
 def test_kubernetes_admits_the_first_pods_and_the_job(release, name, pods):
     release.apply("provisioning.hook=false", "--values", value_set(name))
     release.wait_for_pods(pods)
@@ -106,6 +119,42 @@ def test_the_api_server_adds_only_a_status_to_the_claim_template(release):
     del live["status"]
     live["metadata"].pop("creationTimestamp", None)
     assert [live] == rendered["spec"]["volumeClaimTemplates"]
+
+
+def test_a_release_keeps_its_pod_management_policy_until_the_user_changes_it(release):
+    release.apply("shape=separate,podManagementPolicy=OrderedReady")
+    release.wait_for_pods(5)
+    release.apply("shape=separate,broker.replicas=4")
+    assert release.get(BROKERS)["spec"]["podManagementPolicy"] == "OrderedReady"
+    pods = release.uids("pods")
+    values = "shape=separate,broker.replicas=4,podManagementPolicy=Parallel"
+    for command in re.findall("`kubectl (delete .*?)`", release.rejection(values)):
+        release.kubectl(*command.split())
+    release.apply(values)
+    release.wait_for_pods(9)
+    assert pods < release.uids("pods")
+
+
+def test_an_upgrade_stops_no_pod_while_another_is_not_ready(release):
+    lowest, middle, highest = (f"millstream-node-{ordinal}" for ordinal in range(3))
+    release.apply("image.tag=old")
+    release.wait_for_pods(3)
+    for pod in (middle, highest):
+        release.set_ready(pod, True)
+    rejection = release.rejection("image.tag=new")
+    assert f"would stop {highest} while other pods are not ready: {lowest}." in rejection
+    release.apply(f"image.tag=old,maintenance.replaceLostDisk={lowest}")
+
+    release.apply("image.tag=new,maintenance.holdUpdate=true")
+    release.kubectl("delete", "pod", lowest)
+    release.wait_for_image(lowest, "millstream:new")
+    assert release.image(highest) == "millstream:old"
+    assert "would stop" in release.rejection("image.tag=new")
+    release.set_ready(lowest, True)
+    release.apply("image.tag=new")
+    release.wait_for_image(highest, "millstream:new")
+    # The unready pod is the next to be replaced, so a wrong value can be corrected.
+    release.apply("image.tag=newer")
 
 
 def test_a_resize_keeps_all_brokers_running(release):

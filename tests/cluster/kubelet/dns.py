@@ -1,18 +1,20 @@
 """The name server of the played cluster: addresses of pods and Services, and nothing else.
 
-It answers over UDP from a table that changes as pods come and go (RFC 1035, IPv4 only), as a
+It answers over UDP from a table that changes as pods come and go (RFC 1035 and 3596), as a
 cluster's name server does that keeps no answers for its own names.
 """
 
 import asyncio
-import socket
 import struct
 from collections.abc import Callable, Sequence
+from ipaddress import ip_address
 from typing import Any
 
 DOMAIN = "cluster.local"
 _HEADER = struct.Struct(">HHHHHH")
-_TYPE_A, _CLASS_IN = 1, 1
+_CLASS_IN = 1
+# The types A and AAAA, by the length of their addresses.
+_TYPES = {4: 1, 16: 28}
 _ANSWER, _RECURSION_AVAILABLE, _NO_SUCH_NAME = 0x8400, 0x0080, 3
 _TTL_S = 5
 # A pointer to the name in the question, which follows the header.
@@ -38,10 +40,9 @@ def answer(request: bytes, lookup: Lookup) -> bytes:
     question = request[_HEADER.size : at + 5]
     addresses = lookup(".".join(labels))
     records = [
-        struct.pack(">HHHIH", _NAME_OF_QUESTION, _TYPE_A, _CLASS_IN, _TTL_S, 4)
-        + socket.inet_aton(address)
-        for address in addresses or ()
-        if kind == _TYPE_A
+        struct.pack(">HHHIH", _NAME_OF_QUESTION, kind, _CLASS_IN, _TTL_S, len(packed)) + packed
+        for packed in (ip_address(address).packed for address in addresses or ())
+        if kind == _TYPES[len(packed)]
     ]
     code = _NO_SUCH_NAME if addresses is None else 0
     head = _ANSWER | _RECURSION_AVAILABLE | (flags & 0x0100) | code

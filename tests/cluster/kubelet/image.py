@@ -1,10 +1,14 @@
-"""What the Dockerfile says about the processes of its image. Pure."""
+"""What the Dockerfile says about the processes of its image."""
 
 import json
+import os
 import re
 import shlex
+import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+
+from tests.repository import ROOT
 
 _CONTINUED = re.compile(r"\\\n")
 _SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -41,3 +45,11 @@ def read_image(dockerfile: str, installed: str) -> Image:
                 value = value.replace("$PATH", environment["PATH"])
                 environment[name] = value.replace("/opt/millstream", installed)
     return Image(words.get("ENTRYPOINT", ()), words.get("CMD", ()), environment)
+
+
+def local_image() -> Image:
+    """The project's image, which runs the same code as this process."""
+    image = read_image((ROOT / "deploy" / "Dockerfile").read_text(), sys.prefix)
+    if path := os.environ.get("PYTHONPATH"):
+        return replace(image, environment={**image.environment, "PYTHONPATH": path})
+    return image

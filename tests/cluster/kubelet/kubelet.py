@@ -5,6 +5,7 @@ import functools
 from collections.abc import Mapping, Sequence
 
 from tests.cluster.kubelet.cluster_ip import ClusterIp
+from tests.cluster.kubelet.controller import PodStatus, to_create, to_replace
 from tests.cluster.kubelet.dns import DOMAIN, serve_names
 from tests.cluster.kubelet.environment import service_links
 from tests.cluster.kubelet.image import Image
@@ -35,9 +36,15 @@ class Kubelet:
         self.pods: dict[str, RunningPod] = {}
         # Containers that ended although they should not have.
         self.ended: list[Ended] = []
+        # The pods that exist but cannot be scheduled, until they leave this set.
+        self.pending: set[str] = set()
+        # The pods that an update stopped although another was not ready, or had to kill.
+        self.stopped_unsafely: list[str] = []
+        self.stopped_late: list[str] = []
+        self.volumes = volumes
+        self._tasks: list[asyncio.Task[None]] = []
         self._network = network
         self._image = image
-        self._volumes = volumes
         self._namespace = namespace
         self._always_links = always_links
         self._names: asyncio.DatagramTransport | None = None
@@ -61,12 +68,15 @@ class Kubelet:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        for pod in self.pods.values():
-            pod.kill()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self.kill_all()
         for forwarded in self._cluster_ips:
             await forwarded.close()
         if self._names is not None:
             self._names.close()
+            await asyncio.sleep(0)  # The port is free after one event loop iteration.
 
     def create(self, pod: Pod, *, restarts: bool = True) -> RunningPod:
         """Start a pod; one of that name must have ended."""
@@ -75,8 +85,12 @@ class Kubelet:
             self._network,
             self._image,
             containers_of=self._containers_of,
-            folder_of=lambda of, name: self._volumes.folder_of(
-                of.name, name, of.volumes[name], self.manifests.config_maps
+            folder_of=lambda of, name: self.volumes.folder_of(
+                of.name,
+                name,
+                of.volumes[name],
+                self.manifests.config_maps,
+                of.spec.get("securityContext", {}).get("fsGroupChangePolicy", "Always"),
             ),
             on_end=self.ended.append,
             restarts=restarts,
@@ -84,34 +98,61 @@ class Kubelet:
         self.pods[pod.name] = running
         return running
 
-    async def wait_ready(self, names: Sequence[str], patience_s: float) -> None:
-        """Wait until these pods are ready. Raises TimeoutError with what they logged."""
+    def start_controller(self) -> None:
+        """From now on, create the missing pods of ``manifests``, and replace the outdated ones."""
+        self._tasks.append(asyncio.create_task(self._control()))
+
+    def kill_all(self) -> None:
+        """Kill all pods at once, as a power cut does."""
+        for pod in self.pods.values():
+            pod.kill()
+
+    async def wait_ready(self, patience_s: float, names: Sequence[str] = ()) -> None:
+        """Wait until these pods, or else all that are not pending, are updated and ready. Raises
+        TimeoutError with what they logged."""
+
+        def are_ready() -> bool:
+            for task in self._tasks:
+                if task.done():
+                    task.result()
+            pods = (pod for workload in self.manifests.sets for pod in workload.pods())
+            return all(
+                self._status(pod) == PodStatus(is_ready=True)
+                for pod in pods
+                if (pod.name in names if names else pod.name not in self.pending)
+            )
+
         await until(
-            lambda: all(self.pods[name].is_ready for name in names),
-            lambda: f"not ready: {self.report()}",
-            pause_s=_POLL_S,
-            timeout_s=patience_s,
+            are_ready, lambda: f"not ready: {self.report()}", pause_s=_POLL_S, timeout_s=patience_s
         )
 
-    async def upgrade(self, manifests: Manifests, patience_s: float) -> list[str]:
-        """Apply changed ConfigMaps and pod templates, and update all changed workloads at once.
-        Returns the pods that did not end within their grace period."""
-        before = {workload.name: workload.template for workload in self.manifests.sets}
-        self.manifests = manifests
-        changed = [each for each in manifests.sets if each.template != before[each.name]]
-        late = await asyncio.gather(*(self._roll_out(each, patience_s) for each in changed))
-        return [name for names in late for name in names]
+    async def _control(self) -> None:
+        while True:
+            for workload in self.manifests.sets:
+                self._reconcile(workload)
+            await asyncio.sleep(_POLL_S)
 
-    async def _roll_out(self, workload: StatefulSet, patience_s: float) -> list[str]:
-        """Replace all pods of a workload: from the highest number on, the next one only when the
-        one before is ready again. Returns those that did not end within their grace period."""
-        late = []
-        for pod in reversed(workload.pods()):
-            if not await self.pods[pod.name].delete():
-                late.append(pod.name)
-            self.create(pod)
-            await self.wait_ready([pod.name], patience_s)
-        return late
+    def _reconcile(self, workload: StatefulSet) -> None:
+        pods = workload.pods()
+        statuses = [self._status(pod) for pod in pods]
+        for ordinal in to_create(statuses, parallel=workload.parallel):
+            self.create(pods[ordinal])
+        if (outdated := to_replace(statuses, parallel=workload.parallel)) is not None:
+            running = self.pods[pods[outdated].name]
+            if running.is_ready and not all(each and each.is_ready for each in statuses):
+                self.stopped_unsafely.append(running.pod.name)
+            self._tasks.append(asyncio.create_task(self._delete(running)))
+
+    async def _delete(self, running: RunningPod) -> None:
+        if not await running.delete():
+            self.stopped_late.append(running.pod.name)
+
+    def _status(self, wanted: Pod) -> PodStatus | None:
+        running = self.pods.get(wanted.name)
+        if running is None or running.is_gone:
+            return PodStatus(is_ready=False) if wanted.name in self.pending else None
+        is_updated = running.pod.revision == wanted.revision
+        return PodStatus(running.is_ready, is_updated, running.terminating)
 
     def resolve(self, name: str) -> list[str] | None:
         """The addresses behind a name; None if there is no such name."""

@@ -1,5 +1,7 @@
 """Reads rendered Services, ConfigMaps, and the pods of StatefulSets and Jobs. Pure."""
 
+import hashlib
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -7,6 +9,7 @@ from typing import Any
 from tests.cluster.kubelet.environment import container_environment, expand
 
 _PROBES = ("startupProbe", "readinessProbe", "livenessProbe")
+_UNITS = {"Mi": 2**20, "Gi": 2**30}
 _EXTERNAL_NAME = "external-dns.alpha.kubernetes.io/hostname"
 
 # The name of a Secret, and the keys that a volume shows, each with its path. No keys: all keys.
@@ -49,6 +52,8 @@ class Container:
     probes: Mapping[str, Probe]
     pre_stop: tuple[str, ...] = ()
     read_only_root: bool = False
+    # 0: no limit.
+    memory_limit_bytes: int = 0
 
 
 @dataclass(frozen=True)
@@ -92,6 +97,11 @@ class Pod:
         ]
 
     @property
+    def revision(self) -> str:
+        """Identifies the template of a StatefulSet's pod."""
+        return self.labels["controller-revision-hash"]
+
+    @property
     def takes_links(self) -> bool:
         """True if its containers are told of the Services in the namespace: so by default."""
         return bool(self.spec.get("enableServiceLinks", True))
@@ -114,11 +124,13 @@ class StatefulSet:
         spec = self.template["spec"]
         name = f"{self.name}-{ordinal}"
         volumes = {each["name"]: each for each in spec.get("volumes", ())}
+        digest = hashlib.sha256(json.dumps(self.template, sort_keys=True).encode()).hexdigest()
         return Pod(
             name=name,
             labels={
                 **self.template["metadata"]["labels"],
                 "apps.kubernetes.io/pod-index": str(ordinal),
+                "controller-revision-hash": f"{self.name}-{digest[:10]}",
                 "statefulset.kubernetes.io/pod-name": name,
             },
             subdomain=self.service_name,
@@ -235,7 +247,14 @@ def _container(spec: Mapping[str, Any], environment: Mapping[str, str]) -> Conta
         },
         pre_stop=tuple(hook.get("command", ())),
         read_only_root=spec.get("securityContext", {}).get("readOnlyRootFilesystem", False),
+        memory_limit_bytes=_bytes(spec.get("resources", {}).get("limits", {}).get("memory", "0")),
     )
+
+
+def _bytes(quantity: object) -> int:
+    """0 for a notation that the tests' running pods do not use."""
+    text = str(quantity)
+    return int(float(text[:-2]) * _UNITS[text[-2:]]) if text[-2:] in _UNITS else 0
 
 
 def _mount(spec: Mapping[str, Any]) -> Mount:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from millstream_server.local_cluster.process import NodeProcess
+from tests.cluster.kubelet.cgroup import Cgroup
 from tests.cluster.kubelet.image import Image
 from tests.cluster.kubelet.manifests import Container, Pod, Probe
 from tests.cluster.kubelet.probes import ProbeCount, ask
@@ -54,6 +55,8 @@ class RunningPod:
     ) -> None:
         self.pod = pod
         self.terminating = False
+        self.is_gone = False
+        self._commands = 0
         self._network = network
         self._image = image
         self._containers_of = containers_of
@@ -108,6 +111,19 @@ class RunningPod:
         await self._life
         return self.exit_code
 
+    async def execute(self, *command: str) -> tuple[int | None, str]:
+        """Run a command with the files and variables of the pod's container, as ``kubectl exec``
+        does. Returns its exit code and its output."""
+        [container] = self._started_containers()
+        self._commands += 1
+        name = f"command-{self._commands}"
+        process = self._start(dataclasses.replace(container, name=name), command)
+        try:
+            await _ended(process, math.inf)
+        finally:
+            process.kill()
+        return process.exit_code, self.log(name)
+
     async def delete(self) -> bool:
         """Terminate the pod as a deletion does. Returns False if containers had to be killed."""
         if self.is_ready:
@@ -127,7 +143,7 @@ class RunningPod:
 
     def kill(self) -> None:
         """Kill the pod immediately, as a machine failure would."""
-        self.terminating = True
+        self.terminating = self.is_gone = True
         self._life.cancel()
         for process in self._processes.values():
             process.kill()
@@ -163,12 +179,17 @@ class RunningPod:
             await asyncio.sleep(_BACK_OFF_S)
 
     async def _run(self, container: Container) -> int | None:
-        """Run a container until it exits."""
+        """Run a container until it exits. At its memory limit, all its processes are killed."""
+        cgroup = None
+        if container.memory_limit_bytes:
+            cgroup = Cgroup(self.sandbox.cgroup_folder(container), container.memory_limit_bytes)
         process = self._start(
             container, self._image.command(container.command, container.arguments)
         )
         self._processes[container.name] = process
-        await _ended(process, math.inf)
+        while not await _ended(process, time.monotonic() + _POLL_S):
+            if cgroup and process.pid and cgroup.is_exceeded(process.pid):
+                self._condemn(container, "was killed at its memory limit")
         return process.exit_code
 
     def _start(self, container: Container, command: tuple[str, ...]) -> NodeProcess:

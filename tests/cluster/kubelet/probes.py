@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from millstream_server.runtime.network.addresses import join_address
 from tests.cluster.kubelet.manifests import Probe
 
 _HTTP_FAILS_FROM = 400
@@ -46,9 +47,7 @@ async def ask(probe: Probe, address: str) -> bool:
 async def _get(address: str, port: int, path: str) -> bool:
     reader, writer = await asyncio.open_connection(address, port)
     try:
-        writer.write(
-            f"GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n".encode()
-        )
+        writer.write(f"GET {path} HTTP/1.1\r\nHost: pod\r\nConnection: close\r\n\r\n".encode())
         status = (await reader.readline()).split()
         return len(status) > 1 and int(status[1]) < _HTTP_FAILS_FROM
     finally:
@@ -57,7 +56,7 @@ async def _get(address: str, port: int, path: str) -> bool:
 
 async def _check(address: str, port: int, service: str) -> bool:
     options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
-    async with grpc.aio.insecure_channel(f"{address}:{port}", options=options) as channel:
+    async with grpc.aio.insecure_channel(join_address(address, port), options=options) as channel:
         request = health_pb2.HealthCheckRequest(service=service)
         answered = await health_pb2_grpc.HealthStub(channel).Check(request)
         return answered.status == health_pb2.HealthCheckResponse.SERVING

@@ -7,22 +7,41 @@ addresses of the loopback network, and writes these in the place of names and mo
 """
 
 import os
+import re
 import shlex
 import subprocess
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import ip_network
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from millstream_server.local_cluster.process import NodeProcess
+from tests.cluster.kubelet import cgroup
 from tests.cluster.kubelet.dns import DOMAIN, resolver_file
 from tests.cluster.kubelet.manifests import Container, Pod, Service
+from tests.repository import ROOT
 
 _PATIENCE_S = 30.0
 _BRIDGE = "pods"
-# The network of load balancers, and of programs outside Kubernetes.
-_OUTSIDE = "192.0.2"
+_TEMPORARY = "/tmp"
+
+
+class Ranges(NamedTuple):
+    """The networks of one address family."""
+
+    pods: str
+    services: str
+    # The network of load balancers, and of programs outside Kubernetes.
+    outside: str
+
+
+_IPV4 = Ranges("10.244.0.0/16", "10.96.0.0/16", "192.0.2.0/24")
+_IPV6 = Ranges("fd00:244::/64", "fd00:96::/112", "2001:db8::/64")
+#: The address families of a cluster. Probes and Services use the first.
+FAMILIES = {"ipv4": (_IPV4,), "ipv6": (_IPV6,), "ipv6-first": (_IPV6, _IPV4)}
 
 
 @dataclass
@@ -34,6 +53,10 @@ class Sandbox:
     folder: Path
     # Holds the pod's network while containers come and go.
     pause: NodeProcess | None = None
+
+    def cgroup_folder(self, container: Container) -> Path:
+        """The files that a container sees as its cgroup, if this folder exists."""
+        return self.folder / f"{container.name}.cgroup"
 
     def close(self) -> None:
         """End the network of the pod."""
@@ -69,13 +92,17 @@ class Network(Protocol):
 class Namespaces:
     """For a process that has a network and a mount namespace to itself (``unshare``)."""
 
-    node_address = "10.244.0.1"
-    host_address = f"{_OUTSIDE}.1"
     called_by_address = ()
 
-    def __init__(self, folder: Path, namespace: str, mount_paths: Sequence[str]) -> None:
+    def __init__(
+        self, folder: Path, namespace: str, mount_paths: Sequence[str], families: str = "ipv4"
+    ) -> None:
         self._folder = folder
         self._namespace = namespace
+        self._families = FAMILIES[families]
+        self._ranges = self._families[0]
+        self.node_address = _address(self._ranges.pods, 1)
+        self.host_address = _address(self._ranges.outside, 1)
         self._pods = 1
         self._services: dict[str, str] = {}
         self._load_balancers: dict[str, str] = {}
@@ -83,36 +110,34 @@ class Namespaces:
         # By default, a bridge takes the lowest MAC address of its ports, which changes as pods come
         # and go. Programs would then send to the old address until their ARP entries expire.
         _run("ip", "link", "add", _BRIDGE, "address", "02:00:00:00:00:01", "type", "bridge")
-        _run("ip", "address", "add", f"{self.node_address}/16", "dev", _BRIDGE)
-        _run("ip", "address", "add", f"{self.host_address}/24", "dev", _BRIDGE)
+        for network in (self._ranges.outside, *(ranges.pods for ranges in self._families)):
+            _run(*_adding(_address(network, 1), _BRIDGE, network))
         _run("ip", "link", "set", _BRIDGE, "up")
         self._make_system_files(mount_paths)
 
     def service_address(self, name: str) -> str:
         """Pods reach it by way of the node."""
         if name not in self._services:
-            address = f"10.96.0.{len(self._services) + 10}"
-            _run("ip", "address", "add", f"{address}/32", "dev", _BRIDGE)
-            self._services[name] = address
+            self._services[name] = _address(self._ranges.services, len(self._services) + 10)
+            _run(*_adding(self._services[name], _BRIDGE))
         return self._services[name]
 
     def load_balancer_address(self, dns_name: str) -> str:
         """Create a load balancer, whose name only programs outside Kubernetes can resolve."""
-        address = self._load_balancers[dns_name] = f"{_OUTSIDE}.{len(self._load_balancers) + 10}"
-        _run("ip", "address", "add", f"{address}/32", "dev", _BRIDGE)
+        address = _address(self._ranges.outside, len(self._load_balancers) + 10)
+        self._load_balancers[dns_name] = address
+        _run(*_adding(address, _BRIDGE))
         return address
 
     def open(self, pod: Pod) -> Sandbox:
         """A pod gets a new address each time, as in a cluster. A program outside Kubernetes has no
         route to pods, to cluster addresses or to the name server."""
         self._pods += 1
-        if pod.outside:
-            address, prefix, hosts = f"{_OUTSIDE}.{self._pods + 100}", 24, self._load_balancers
-        else:
-            address, prefix = f"10.244.{self._pods // 250}.{self._pods % 250 + 1}", 16
-            hosts = {
-                f"{pod.name}.{pod.subdomain}.{self._namespace}.svc.{DOMAIN} {pod.name}": address
-            }
+        networks = [self._ranges.outside] if pod.outside else [one.pods for one in self._families]
+        addresses = {_address(network, self._pods + 100): network for network in networks}
+        address = next(iter(addresses))
+        own_names = f"{pod.name}.{pod.subdomain}.{self._namespace}.svc.{DOMAIN} {pod.name}"
+        hosts = self._load_balancers if pod.outside else {own_names: address}
         folder = self._folder / f"{pod.name}-{self._pods}"
         folder.mkdir()
         lines = [f"{at} {names}\n" for names, at in {"localhost": "127.0.0.1", **hosts}.items()]
@@ -128,12 +153,16 @@ class Namespaces:
         peer = ("peer", "name", "eth0", "netns", process)
         _run("ip", "link", "add", link, "type", "veth", *peer)
         _run("ip", "link", "set", link, "master", _BRIDGE, "up")
-        within = ("nsenter", "--target", process, "--net", "ip")
-        _run(*within, "link", "set", "lo", "up")
-        _run(*within, "address", "add", f"{address}/{prefix}", "dev", "eth0")
-        _run(*within, "link", "set", "eth0", "up")
+        within = ("nsenter", "--target", process, "--net")
+        if self._families == (_IPV4,):  # This setting belongs to the pod's network namespace.
+            setting = "/proc/sys/net/ipv6/conf/all/disable_ipv6"
+            _run(*within, "/bin/sh", "-c", f"[ ! -w {setting} ] || echo 1 > {setting}")
+        _run(*within, "ip", "link", "set", "lo", "up")
+        for each, network in addresses.items():
+            _run(*within, *_adding(each, "eth0", network))
+        _run(*within, "ip", "link", "set", "eth0", "up")
         if not pod.outside:
-            _run(*within, "route", "add", "default", "via", self.node_address)
+            _run(*within, "ip", "route", "add", "default", "via", self.node_address)
         return Sandbox(pod, address, folder, pause)
 
     def start(
@@ -146,13 +175,18 @@ class Namespaces:
         """Start the command as the first process of a container with these folders."""
         assert sandbox.pause is not None
         steps = [f"mount --bind {shlex.quote(str(sandbox.folder / 'hosts'))} /etc/hosts"]
-        for mount in container.mounts:
-            path = shlex.quote(mount.path)
-            steps.append(f"mount --bind {shlex.quote(str(mounts[mount.volume]))} {path}")
+        if sandbox.cgroup_folder(container).exists() and (covered := cgroup.mount_point()):
+            steps.append(_shell("mount", "--bind", sandbox.cgroup_folder(container), covered))
+        # The volumes themselves may be in /tmp, so it is covered last.
+        for mount in sorted(container.mounts, key=lambda each: each.path == _TEMPORARY):
+            steps += self._mounting(mounts[mount.volume], mount.path)
             if mount.read_only:
-                steps.append(f"mount -o remount,bind,ro {path}")
+                steps.append(_shell("mount", "-o", "remount,bind,ro", mount.path))
         if container.read_only_root:
-            steps.append("mount -o remount,bind,ro /")
+            # On this machine, the temporary folders may be file systems of their own.
+            for path in sorted({_TEMPORARY, "/var/tmp"} - {each.path for each in container.mounts}):
+                steps.append(f"mount --rbind {path} {path} && mount -o remount,bind,ro {path}")
+            steps += ["mount -o remount,bind,ro /", "cd /"]
         script = " && ".join([*steps, 'exec "$@"'])
         return _started(
             sandbox,
@@ -164,6 +198,15 @@ class Namespaces:
                 *("/bin/sh", "-c", script, "container", *command),
             ],
         )
+
+    def _mounting(self, volume: Path, path: str) -> list[str]:
+        """The commands that mount a volume. The files that stand for the image stay visible."""
+        steps = []
+        for kept in (ROOT, Path(sys.prefix), Path(sys.base_prefix), self._folder):
+            if kept.is_relative_to(path):
+                inside = volume / kept.relative_to(path)
+                steps += [_shell("mkdir", "-p", inside), _shell("mount", "--rbind", kept, inside)]
+        return [*steps, _shell("mount", "--rbind", volume, path)]
 
     def _make_system_files(self, mount_paths: Sequence[str]) -> None:
         """Mount points and files of the image that this machine does not have: in folders of
@@ -243,21 +286,34 @@ class Loopback:
         mounts: Mapping[str, Path],
     ) -> NodeProcess:
         """Start the command with what stands for names and folders."""
-        written = {
-            **{mount.path: str(mounts[mount.volume]) for mount in container.mounts},
-            **self._names,
-            "0.0.0.0": sandbox.address,
-            "[::]": sandbox.address,
-        }
+        folders = {mount.path: str(mounts[mount.volume]) for mount in container.mounts}
+        # Other paths, such as those of the code, may begin with /tmp.
+        temporary = {"TMPDIR": folders.pop(_TEMPORARY)} if _TEMPORARY in folders else {}
+        written = {**folders, **self._names, "0.0.0.0": sandbox.address, "[::]": sandbox.address}
+        # The longest first, for one may be the begin of another.
+        pattern = "|".join(map(re.escape, sorted(written, key=len, reverse=True)))
 
         def translated(text: str) -> str:
-            # The longest first, for one may be the begin of another.
-            for name in sorted(written, key=len, reverse=True):
-                text = text.replace(name, written[name])
-            return text
+            return re.sub(pattern, lambda match: written[match[0]], text)
 
         environment = {name: translated(text) for name, text in container.environment.items()}
-        return _started(sandbox, container, environment, [translated(word) for word in command])
+        words = [translated(word) for word in command]
+        return _started(sandbox, container, environment | temporary, words)
+
+
+def _address(network: str, number: int) -> str:
+    return str(ip_network(network)[number])
+
+
+def _adding(address: str, device: str, network: str = "") -> list[str]:
+    """The command that gives a device an address, which is usable at once."""
+    prefix = ip_network(network or address).prefixlen
+    options = ["nodad"] if ":" in address else []
+    return ["ip", "address", "add", f"{address}/{prefix}", "dev", device, *options]
+
+
+def _shell(*words: str | Path) -> str:
+    return shlex.join(map(str, words))
 
 
 def _started(

@@ -15,8 +15,7 @@ from tests.checker.judge import judge
 from tests.cluster.kubelet.applications import application, python
 from tests.cluster.kubelet.certificates import Certificates
 from tests.cluster.kubelet.kubelet import Kubelet
-from tests.cluster.kubelet.manifests import Manifests, Pod, StatefulSet
-from tests.cluster.kubelet.volumes import Volumes
+from tests.cluster.kubelet.manifests import Manifests, Pod
 
 TOPIC, PARTITIONS = "orders", 6
 # The value of num.partitions after the upgrade.
@@ -48,7 +47,6 @@ class Story:
     def __init__(
         self,
         kubelet: Kubelet,
-        volumes: Volumes,
         folder: Path,
         entrances: Sequence[Entrance],
         certificates: Certificates | None,
@@ -57,7 +55,6 @@ class Story:
         """The first of the ``entrances`` is inside Kubernetes. ``certificates`` is None for a
         plaintext cluster, and ``token`` is empty for a cluster without authentication."""
         self._kubelet = kubelet
-        self._volumes = volumes
         self._certificates = certificates
         self._notes = folder / "notes"
         self._notes.mkdir()
@@ -107,17 +104,12 @@ class Story:
         await hasty.takes_signals("millstream")
         if not await hasty.delete():
             raise StoryError(f"{hasty.pod.name} was deleted while it started, and did not end")
-        for part in (slice(-1), slice(-1, None)):
-            await asyncio.gather(*(self._start(each, each.pods()[part]) for each in self._sets))
-            self._say(f"{sum(len(each.pods()[part]) for each in self._sets)} more pods are ready")
-
-    async def _start(self, workload: StatefulSet, pods: Sequence[Pod]) -> None:
-        """Create pods in the order that the workload's policy demands, until all are ready."""
-        for pod in pods:
-            self._kubelet.create(pod)
-            if not workload.parallel:
-                await self._kubelet.wait_ready([pod.name], _PATIENCE_S)
-        await self._kubelet.wait_ready([pod.name for pod in pods], _PATIENCE_S)
+        self._kubelet.pending = {each.pods()[-1].name for each in self._sets}
+        self._kubelet.start_controller()
+        await self._kubelet.wait_ready(_PATIENCE_S)
+        self._kubelet.pending.clear()
+        await self._kubelet.wait_ready(_PATIENCE_S)
+        self._say("all pods are ready")
 
     async def provision(self, expected: str) -> None:
         """Run the chart's Job, if it has one. The declared user must then be able to write."""
@@ -171,8 +163,12 @@ class Story:
     async def upgrade(self, upgraded: Manifests) -> None:
         """Apply a release that differs only in num.partitions, which must replace all pods."""
         before = {pod.name: self._kubelet.pods[pod.name] for pod in self._pods()}
-        if late := await self._kubelet.upgrade(upgraded, _PATIENCE_S):
+        self._kubelet.manifests = upgraded
+        await self._kubelet.wait_ready(_PATIENCE_S * max(each.replicas for each in self._sets))
+        if late := self._kubelet.stopped_late:
             raise StoryError(f"killed after their grace period: {late}")
+        if unsafe := self._kubelet.stopped_unsafely:
+            raise StoryError(f"stopped while another pod was not ready: {unsafe}")
         if kept := [name for name, pod in before.items() if self._kubelet.pods[name] is pod]:
             raise StoryError(f"the changed setting did not replace {kept}")
         self._say("all pods are replaced")
@@ -186,15 +182,14 @@ class Story:
         [workload] = [each for each in self._sets if each.name.endswith(("-broker", "-node"))]
         broker = workload.pod(0)
         self._kubelet.pods[broker.name].kill()
-        self._kubelet.create(broker)
-        await self._kubelet.wait_ready([broker.name], _PATIENCE_S)
+        await self._kubelet.wait_ready(_PATIENCE_S)
         self._say(f"{broker.name} is back from a lost machine")
         await self.run_job("partition", "elect", "--all")
 
     async def renew_certificates(self, certificates: Certificates) -> None:
         """Change the Secrets without restarting the pods. Each pod must present its new
         certificate."""
-        self._volumes.renew(certificates.issue_secrets())
+        self._kubelet.volumes.renew(certificates.issue_secrets())
         deadline_s = time.monotonic() + _PATIENCE_S
         for pod in self._pods():
             address = self._kubelet.pods[pod.name].address

@@ -10,6 +10,7 @@ from typing import Any
 from tests.cluster.kubelet.manifests import secret_sources
 
 _CURRENT = "..data"
+_GROUP_FOLDER_MODE = 0o2770
 
 # The files of each Secret, by its name.
 Secrets = Mapping[str, Mapping[str, bytes]]
@@ -65,13 +66,21 @@ class Volumes:
         self._made = 0
 
     def folder_of(
-        self, pod: str, name: str, source: Mapping[str, Any], config_maps: ConfigMaps
+        self,
+        pod: str,
+        name: str,
+        source: Mapping[str, Any],
+        config_maps: ConfigMaps,
+        fs_group_policy: str = "Always",
     ) -> Path:
         """The folder to mount into a pod that begins: an old one only for a claim."""
-        if "claim" in source:
-            claim = self._folder / f"{source['claim']}-{pod}"
+        if "claim" in source or "persistentVolumeClaim" in source:
+            shared = source.get("persistentVolumeClaim", {}).get("claimName")
+            claim = self._folder / (shared or f"{source['claim']}-{pod}")
             claim.mkdir(parents=True, exist_ok=True)
-            _apply_fs_group(claim)
+            is_open = claim.stat().st_mode & _GROUP_FOLDER_MODE == _GROUP_FOLDER_MODE
+            if not (fs_group_policy == "OnRootMismatch" and is_open):
+                _apply_fs_group(claim)
             return claim
         self._made += 1
         folder = self._folder / f"{name}-{pod}-{self._made}"
@@ -85,6 +94,11 @@ class Volumes:
             raise ValueError(f"volume {name} of {pod} is of a kind that is not played: {source}")
         return folder
 
+    def lose(self, pod: str) -> None:
+        """Give a stopped pod an empty data volume at its next start."""
+        self._made += 1
+        (self._folder / f"data-{pod}").rename(self._folder / f"lost-{pod}-{self._made}")
+
     def renew(self, secrets: Secrets) -> None:
         """Change Secrets, which all pods that mount them see."""
         self._secrets |= secrets
@@ -93,8 +107,8 @@ class Volumes:
 
 
 def _apply_fs_group(volume: Path) -> None:
-    """Open a volume to its group, as the kubelet does whenever it mounts the volume."""
+    """Open a volume to its group, as the kubelet does when it mounts the volume."""
     for path in (volume, *volume.rglob("*")):
         # The processes of a killed pod may still be removing files.
         with suppress(FileNotFoundError):
-            path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+            path.chmod(path.stat().st_mode | (_GROUP_FOLDER_MODE if path.is_dir() else 0o660))

@@ -208,3 +208,17 @@ def test_a_forgotten_value_is_rejected_after_the_stateful_sets_were_deleted(
 
 def test_another_release_in_the_namespace_may_have_another_shape(upgrade):
     assert upgrade("shape=single", "shape=separate", release="other")
+
+
+def policies(objects):
+    return {each.name: each.parallel for each in read_manifests(objects).sets}
+
+
+def test_only_a_new_statefulset_gets_the_policy_parallel(upgrade):
+    """Without an API server, the chart must assume that the StatefulSets exist."""
+    ordered = policies(render_chart("--set", "shape=separate"))
+    assert [name for name, is_parallel in ordered.items() if is_parallel] == ["millstream-metadata"]
+    assert policies(upgrade("shape=separate", "shape=separate")) == ordered
+    parallel = upgrade("shape=separate,podManagementPolicy=Parallel", "shape=separate")
+    assert all(policies(parallel).values())
+    assert all(policies(upgrade("shape=separate", "shape=separate", release="new")).values())

@@ -504,3 +504,28 @@ def test_the_syslog_service_reaches_ports_that_only_brokers_open():
         opened = {(port["containerPort"], port.get("protocol")) for port in container["ports"]}
         listens = {"name": "MILLSTREAM_SYSLOG__LISTENER", "value": "[::]:5514"} in container["env"]
         assert (targets <= opened) == listens == (name == "millstream-broker")
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        "shape=separate",
+        "extraVolumes[0].name=own,extraVolumeMounts[0].name=own,extraVolumeMounts[0].mountPath=/tmp/",
+        "shape=separate,archive.url=file:///tmp,archive.existingClaim=archive",
+    ],
+)
+def test_every_node_has_exactly_one_temporary_folder(values):
+    for workload in of_kind(render_chart("--set", values), "StatefulSet").values():
+        spec = workload["spec"]["template"]["spec"]
+        mounts = spec["containers"][0]["volumeMounts"]
+        [name] = [mount["name"] for mount in mounts if mount["mountPath"].rstrip("/") == "/tmp"]
+        assert name in [volume["name"] for volume in spec["volumes"]]
+
+
+@pytest.mark.parametrize(
+    ("values", "policy"),
+    [("", "OnRootMismatch"), ("podSecurityContext.fsGroupChangePolicy=Always", "Always")],
+)
+def test_the_kubelet_does_not_visit_every_file_by_default(values, policy):
+    [workload] = of_kind(render_chart("--set", values), "StatefulSet").values()
+    assert workload["spec"]["template"]["spec"]["securityContext"]["fsGroupChangePolicy"] == policy
