@@ -779,7 +779,8 @@ class NodeConfig(BaseModel):
         "",
         "In a Kubernetes StatefulSet, the pod's label controller-revision-hash. A starting node "
         "then delays its readiness while an update would stop one pod although another is not "
-        "ready. It checks their admin ports.",
+        "ready. It checks their admin ports. A broker also reports ready while a restore waits "
+        "for more brokers, so that Kubernetes creates them.",
         pattern=r"^[A-Za-z0-9._-]*$",
     )
     shutdown_timeout_ms: int = _key(
