@@ -46,9 +46,12 @@ def comparable(objects: Objects) -> dict[str, Any]:
     for pod in (pod for workload in manifests.sets for pod in workload.pods()):
         formatter, node = containers_of(manifests, pod)
         config, arguments = started(node)
+        settings = config.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+        # The revision is a hash of the template's text.
+        settings["statefulset.revision"] = config.statefulset_revision == pod.revision
         result[f"Pod {pod.name}"] = {
             "arguments": [started(formatter)[1], arguments],
-            "settings": config.model_dump(mode="json", by_alias=True, exclude_defaults=True),
+            "settings": settings,
         }
     return result
 

@@ -136,7 +136,7 @@ async def search_with_a_hungry_worker(cluster: Cluster) -> None:
         run = partial(shell, kubelet, "node-0")
         await run(f"cd {_SHARED}; touch hungry; echo '{_HUNGRY_WORKERS}' > sitecustomize.py")
         await run("millstream topic create orders; echo paid | millstream produce orders")
-        output = await run("millstream search orders paid --count --timeout 2m || true")
+        output = await run("timeout 120 millstream search orders paid --count || true")
         assert "a search worker ran out of memory" in output, output
         count = await run(f"rm {_SHARED}/hungry; millstream search orders paid --count -q")
         assert count == "1\n", count
