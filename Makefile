@@ -224,7 +224,7 @@ campaign/raft-crash: setup ## Simulate a power failure at every file operation o
 campaign/raft-kill: setup ## Kill, pause and corrupt the voters of the metadata quorum: ROUNDS DAMAGES SEED
 	@$(BIN)/python -m tools.campaigns.raft.kill
 
-campaign/raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES CHANGES DROP PLANT STOCK
+campaign/raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES CHANGES DISKS DROP PLANT STOCK
 	@$(BIN)/python -m tools.campaigns.raft.fuzz
 
 campaign/quorum-changes: setup ## Grow, shrink and replace the metadata quorum under load and faults: SEED

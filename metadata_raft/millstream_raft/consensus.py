@@ -135,6 +135,10 @@ class ConsensusStatus(Struct, frozen=True):
     learners: Mapping[int, VoterStatus] = {}
     #: False before this node is added to the quorum, and after it has been removed.
     is_member: bool = True
+    #: The id of the history of this node's log, or None while the node is blank (``own_history``).
+    history_id: int | None = None
+    #: True if this blank node takes no part until the other voters have admitted it.
+    awaits_admission: bool = False
 
 
 LeadershipCallback = Callable[[bool, int], None]
@@ -212,6 +216,10 @@ class Consensus(Protocol):
 
     def step_down(self) -> None:
         """Ask another voter to become the leader, and continue as a follower."""
+
+    def admit(self, leader_id: int, term: int, index: int) -> None:
+        """Let a node that awaits its admission join the history of this leader. It does not vote
+        until its log is committed up to ``index``."""
 
     async def barrier(self, timeout_ms: int) -> int:
         """Prove leadership with a round trip to a majority that begins after the call, and return

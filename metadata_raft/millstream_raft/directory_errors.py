@@ -16,6 +16,19 @@ REPLACE_DISK = (
 )
 
 
+def describe_other_history(
+    node_id: int, history_id: int | None, other_id: int, other_history_id: int | None
+) -> str:
+    """Explain to an operator why a node must not work with a metadata node of another history."""
+    return (
+        f"node {node_id} belongs to history {history_id:x} of the cluster's metadata, but metadata "
+        f"node {other_id} belongs to history {other_history_id:x}. Most metadata nodes have "
+        "started with empty folders, and have begun a new cluster with the same id. Nothing was "
+        "deleted. Stop all nodes, and mount the missing disks. If these are lost, restore the "
+        "cluster into empty folders (docs/operating/troubleshooting.md)"
+    )
+
+
 class RaftDirectoryError(Exception):
     """The folder must not be used; the message says what to do."""
 

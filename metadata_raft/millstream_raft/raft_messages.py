@@ -1,5 +1,6 @@
 """The messages between voters, and the entries of the log."""
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -19,6 +20,12 @@ class LogEntry(NamedTuple):
 
 #: The first entry of every log, written by ``format``. So any two logs have an entry in common.
 FIRST_ENTRY = LogEntry(bytes([KIND_NOTHING]), 1, 0)
+
+
+def is_unused(entries: Sequence[LogEntry]) -> bool:
+    """Return True if a log has only empty entries, and none of them is in a snapshot."""
+    is_whole = entries[0].index == FIRST_ENTRY.index
+    return is_whole and all(entry.command[0] == KIND_NOTHING for entry in entries)
 
 
 class RaftPosition(NamedTuple):
@@ -109,8 +116,18 @@ Message = (
 )
 
 
+class History(Struct, frozen=True):
+    """The history of a sender's log; see ``own_history``."""
+
+    #: None if the log is empty, unless the sender is a candidate, which proposes an id.
+    history_id: int | None
+    is_established: bool
+
+
 class RaftEnvelope(Struct, frozen=True):
     """A message with the current term of its sender, which PySyncObj leaves out of replies."""
 
     sender_term: int
     message: Message
+    #: None from releases up to 0.6.0.
+    history: History | None = None

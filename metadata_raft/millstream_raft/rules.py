@@ -62,6 +62,9 @@ class RaftRule(Enum):
     #: Otherwise a learner can have the newest log without being able to stand for election, and
     #: deny its vote to a candidate whose log has an uncommitted promotion of that learner.
     OWN_TERM_BEFORE_LEARNERS = auto()
+    #: A voter takes part only in its own history of the log. Otherwise a voter that lost its disk
+    #: can elect an outdated voter (``own_history``).
+    OWN_HISTORY_ONLY = auto()
 
 
 ALL_RULES = frozenset(RaftRule)

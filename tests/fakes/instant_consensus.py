@@ -20,6 +20,8 @@ class InstantConsensus:
     """Implements ``Consensus``. Tests change the leadership with ``lead`` and ``depose``. The next
     ``outcomes_to_lose`` proposals are applied, but raise OutcomeUnknown."""
 
+    history_id = 1
+
     def __init__(
         self,
         state_machine: StateMachine,
@@ -140,4 +142,5 @@ class InstantConsensus:
             journal_syncs=0,
             voters={},
             non_voting_until=0,
+            history_id=self.history_id,
         )

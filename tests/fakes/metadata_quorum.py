@@ -1,5 +1,6 @@
 """Metadata nodes with the production consensus in one process: real files, gRPC and elections."""
 
+import asyncio
 import random
 from pathlib import Path
 
@@ -15,10 +16,14 @@ from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.metadata.config import MetadataConfig
+from millstream_server.node.data_folder import FolderIdentity
+from millstream_server.node.joining import keep_asking_for_admission
+from millstream_server.runtime.network.channels import dial_plaintext
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from tests.fakes.metadata_cluster import CLUSTER_ID, identity
+from tests.fakes.raft_cluster import stop_node
 
 # The process may pause for a moment, which must not cause an election.
 PATIENT = RaftConfig(
@@ -33,6 +38,7 @@ class Quorum:
         self._folder = folder
         self._servers: dict[int, grpc.aio.Server] = {}
         self.apps: dict[int, MetadataApp] = {}
+        self._asking: dict[int, asyncio.Task[None]] = {}
         self._ports = {}
         for node_id in range(1, size + 1):
             server = make_server()
@@ -73,8 +79,12 @@ class Quorum:
         app.register(CallTable(server))
         await server.start()
         await app.start()
+        owner = FolderIdentity(CLUSTER_ID, node_id)
+        asking = keep_asking_for_admission(app.consensus, owner, dial_plaintext, stop_node)
+        self._asking[node_id] = asyncio.create_task(asking)
 
     async def stop(self, node_id: int) -> None:
+        self._asking.pop(node_id).cancel()
         await self.apps.pop(node_id).stop()
         await self._servers.pop(node_id).stop(None)
 

@@ -19,6 +19,7 @@ from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import LogEntry, RaftEnvelope
 from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.directory import format_node, read_identity
+from millstream_raft.storage.history_file import HistoryFile
 from millstream_raft.storage.journal import FILE_NAME, Journal
 from millstream_raft.storage.journal_format import decode_file
 from millstream_raft.storage.snapshot_file import SnapshotFile
@@ -29,6 +30,7 @@ from tests.fakes.raft_views import View, Witness
 NEVER_MS = 10**9
 #: Entries are padded to this, so that a few of them fill the small messages of the scenarios.
 ENTRY_BYTES = 40
+_HISTORY_ID = 7
 _JOURNAL = f"/raft/{FILE_NAME}"
 #: Scenarios trigger elections explicitly, so the rule that keeps voters with their leader would
 #: interfere. The scenarios for that rule enable it.
@@ -42,6 +44,25 @@ class NodeStopped(Exception):
 def stop_node(reason: str) -> Any:
     """A ``FailStop`` for tests."""
     raise NodeStopped(reason)
+
+
+def format_established(path: str, cluster_id: str, node_id: int, voter_ids, files) -> None:
+    """Like ``format_node``, for a voter that needs no admission if it misses the first election."""
+    establish(path, files)
+    format_node(path, cluster_id, node_id, voter_ids, files)
+
+
+def establish(path: str, files) -> None:
+    """Put a folder into the history that all such folders share."""
+    files.make_directory(path, private=True)
+    HistoryFile(path, files, stop_node).establish(_HISTORY_ID)
+
+
+def blank_folder(node_id: int, voter_ids: Iterable[int]) -> CrashFiles:
+    """Return the files that ``format`` creates if it reaches no other voter."""
+    files = CrashFiles()
+    format_node("/raft", "sim", node_id, tuple(voter_ids), files)
+    return files
 
 
 class SteppedClock:
@@ -120,7 +141,7 @@ class LayeredNode:
         self.log: list[str] = []
         if files is None:
             files = CrashFiles()
-            format_node("/raft", "sim", node_id, cluster.ids, files)
+            format_established("/raft", "sim", node_id, cluster.ids, files)
         self.files = files
         settings = {
             "heartbeat_interval_ms": 50,
@@ -141,6 +162,7 @@ class LayeredNode:
             self.identity.voter_ids,
             journal=self.journal,
             votes=votes,
+            history=HistoryFile("/raft", files, stop_node),
             snapshots=self.snapshots,
             apply=self.apply,
             dump=lambda: "\n".join(self.log).encode(),

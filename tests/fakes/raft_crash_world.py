@@ -13,9 +13,15 @@ from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
 from millstream_raft.joining.new_member import CannotJoin, joining_point
 from millstream_raft.raft_messages import RaftEnvelope, RequestVote, VoteGranted
-from millstream_raft.storage.directory import format_node, format_non_voting, is_formatted
+from millstream_raft.storage.directory import format_non_voting, is_formatted
 from tests.fakes.crash_files import Crash
-from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode, NodeStopped
+from tests.fakes.raft_cluster import (
+    SCENARIO_RULES,
+    Cluster,
+    LayeredNode,
+    NodeStopped,
+    format_established,
+)
 from tests.fakes.raft_membership import add, move, promote, remove, report_from
 from tests.fakes.raft_membership_oracle import Members, members_of, memberships_in
 from tests.fakes.traced_files import Loss, Trace, TracedFiles
@@ -331,7 +337,7 @@ class CrashWorld:
     def _format(self, node: int, files: TracedFiles) -> None:
         point = self.watch.joined_at.get(node)
         if point is None:
-            format_node("/raft", "sim", node, VOTERS, files)
+            format_established("/raft", "sim", node, VOTERS, files)
         else:
             format_non_voting("/raft", "sim", node, VOTERS, files, point)
 

@@ -28,7 +28,7 @@ _ROUNDS_MAX = 100
 Replacement = Callable[["DiskLossSchedule", int, RecoveryPoint], CrashFiles]
 
 
-class _Bystander:
+class Bystander:
     """Replaces the witness, which requires a majority to hold each entry at all times. A lost disk
     violates that."""
 
@@ -58,7 +58,7 @@ class DiskLossSchedule(Schedule):
         careless: bool = False,
     ) -> None:
         super().__init__(seed, count, make, power_loss=True, overflow=True)
-        self.witness: Any = _Bystander()
+        self.witness: Any = Bystander()
         self.cluster.witness = None
         self.replacement = replacement
         self.careless = careless
@@ -128,7 +128,7 @@ class DiskLossSchedule(Schedule):
         return lost.take(reports)
 
 
-def report_of(schedule: DiskLossSchedule, node: int) -> VoterReport:
+def report_of(schedule: Schedule, node: int) -> VoterReport:
     """Return the report that a voter would send."""
     voter = schedule.cluster[node]
     leader = voter.core.leader_id
@@ -142,6 +142,7 @@ def report_of(schedule: DiskLossSchedule, node: int) -> VoterReport:
         last_index=voter.last_index,
         connected=frozenset(schedule.joined[node]),
         unseen=voter.core.unseen,
+        is_blank=voter.core.history_id is None,
     )
 
 

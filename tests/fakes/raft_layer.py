@@ -1,10 +1,11 @@
 """Selects the kind of schedule and the number of voters for a seed that tests the safety layer."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 
 from millstream_raft.rules import ALL_RULES, RaftRule
 from tests.fakes.raft_cluster import SCENARIO_RULES, LayeredNode
+from tests.fakes.raft_empty_voters import EmptyVoterSchedule
 from tests.fakes.raft_layer_schedule import LayerSchedule
 from tests.fakes.raft_membership_schedule import MembershipSchedule, TimedMembershipSchedule
 from tests.fakes.raft_schedule import Schedule
@@ -46,6 +47,19 @@ def membership_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule]
     if seed % 3 == 0:
         return TimedMembershipSchedule(seed, count, rules=ALL_RULES.difference(dropped), **TIMES)
     return MembershipSchedule(seed, count, rules=SCENARIO_RULES.difference(dropped))
+
+
+def empty_voter_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule] = ()) -> Schedule:
+    """Like ``layer_schedule``, but from the first installation on, and with lost disks."""
+    make = partial(LayeredNode, rules=SCENARIO_RULES.difference(dropped))
+    return EmptyVoterSchedule(seed, count or voters_of(seed), make)
+
+
+def schedule_for(rule: RaftRule) -> Callable[..., Schedule]:
+    """Return the kind of schedule that can show that a rule is needed."""
+    if rule is RaftRule.OWN_HISTORY_ONLY:
+        return empty_voter_schedule
+    return membership_schedule if rule in MEMBERSHIP_RULES else layer_schedule
 
 
 def mixed_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule] = ()) -> Schedule:

@@ -10,7 +10,7 @@ from millstream_raft.membership import changes
 from millstream_raft.membership.members import Membership
 from millstream_raft.storage.directory import format_node, format_non_voting
 from tests.fakes.crash_files import CrashFiles
-from tests.fakes.raft_cluster import Cluster, LayeredNode
+from tests.fakes.raft_cluster import Cluster, LayeredNode, establish
 
 
 def member_node(
@@ -25,6 +25,7 @@ def member_node(
     been formatted for joining before the first election."""
     if files is None:
         files = CrashFiles()
+        establish("/raft", files)
         if node_id in voters:
             format_node("/raft", "sim", node_id, voters, files)
         else:

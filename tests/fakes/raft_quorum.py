@@ -13,10 +13,10 @@ from millstream_raft.interfaces import FailStop
 from millstream_raft.network.transport import CHANNEL_OPTIONS
 from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.storage.directory import format_node
 from millstream_server.metadata.servicer import RAFT_SERVICE
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
+from tests.fakes.raft_cluster import format_established
 
 CLUSTER_ID = "test-cluster"
 #: These timeouts let a leader keep leading if the whole process stalls briefly.
@@ -85,7 +85,7 @@ class Quorum:
             port = self._servers[node].add_insecure_port("127.0.0.1:0")
             self.voters[node] = f"127.0.0.1:{port}"
         for node in self.ids:
-            format_node(self.path(node), CLUSTER_ID, node, self.voters, SystemFiles())
+            format_established(self.path(node), CLUSTER_ID, node, self.voters, SystemFiles())
             await self._start_node(node, self._servers[node])
 
     async def stop(self) -> None:

@@ -15,6 +15,7 @@ from millstream_raft.node.raft_driver import (
 )
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.storage.directory import format_node
+from millstream_raft.storage.history_file import HistoryFile
 from millstream_raft.storage.journal import Journal
 from millstream_raft.storage.snapshot_file import SnapshotFile
 from millstream_raft.storage.vote import VoteFile
@@ -69,6 +70,7 @@ class Voters:
             self.ids,
             journal=journal,
             votes=VoteFile("/raft", files, stop_node),
+            history=HistoryFile("/raft", files, stop_node),
             snapshots=snapshots,
             apply=replica.apply,
             dump=replica.dump,

@@ -11,7 +11,9 @@ from millstream_raft.adapter.node import PySyncObjNode
 from millstream_raft.adapter.patches import VoterNode, enter_environment, syncobj
 from millstream_raft.adapter.snapshots import PySyncObjSnapshots
 from millstream_raft.consensus import NotProposed
+from millstream_raft.directory_errors import describe_other_history
 from millstream_raft.interfaces import Clock, FailStop, Random
+from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.membership.members import (
     KIND_MEMBERSHIP,
     Membership,
@@ -22,6 +24,7 @@ from millstream_raft.protocol.election_backoff import ElectionBackoff
 from millstream_raft.protocol.membership_history import MembershipHistory
 from millstream_raft.protocol.message_filter import MessageFilter, NodeView
 from millstream_raft.protocol.non_voting import NonVotingPeriod, shows_loss
+from millstream_raft.protocol.own_history import FOUNDING_INDEX, Meeting, OwnHistory
 from millstream_raft.protocol.timeout_extension import TimeoutExtension
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
@@ -37,9 +40,11 @@ from millstream_raft.raft_messages import (
     RaftEnvelope,
     RaftPosition,
     RequestVote,
+    TermNotice,
 )
 from millstream_raft.rules import ALL_RULES, RaftRule
-from millstream_raft.storage.journal import Journal
+from millstream_raft.storage.history_file import HistoryFile
+from millstream_raft.storage.journal import EMPTY_MARK, Journal
 from millstream_raft.storage.snapshot_file import RaftSnapshot, SnapshotFile
 from millstream_raft.storage.vote import VoteFile
 
@@ -69,6 +74,7 @@ class RaftCore:
         *,
         journal: Journal,
         votes: VoteFile,
+        history: HistoryFile,
         snapshots: SnapshotFile,
         apply: Callable[[int, bytes], list[bytes]],
         dump: Callable[[], bytes],
@@ -90,13 +96,16 @@ class RaftCore:
         self._journal = journal
         self._votes = votes
         self._non_voting = NonVotingPeriod(node_id, votes, self.fail)
+        self._history = OwnHistory(history, journal, random)
+        #: True after this blank node has met an established history, until ``admit`` is called.
+        self.awaits_admission = False
         self._snapshots = snapshots
         self._apply, self._dump, self._restore = apply, dump, restore
         self._send = send
         self._config = config
         self._clock, self._random = clock, random
         self._filter = MessageFilter(rules)
-        self._history = MembershipHistory(formatted_with or initial_membership(voter_ids))
+        self._memberships = MembershipHistory(formatted_with or initial_membership(voter_ids))
         self._connected: set[int] = set()
         # When each node last sent a message or connected, but not before this node's election.
         self._last_contact_ms: dict[int, int] = {}
@@ -110,7 +119,7 @@ class RaftCore:
         self._node = PySyncObjNode(
             node_id,
             config,
-            PySyncObjJournal(journal, votes, committed_index),
+            PySyncObjJournal(journal, votes, committed_index, self._complete_entry),
             PySyncObjSnapshots(snapshots, self.dump, self.restore, self.fail, config),
             self.apply,
             self.send_from_pysyncobj,
@@ -129,6 +138,8 @@ class RaftCore:
     def tick(self) -> None:
         """Run the work that is due: elections, heartbeats, commits, applying entries and
         snapshots."""
+        if self.awaits_admission:
+            return
         self._enter()
         may_stand = self._may_start_election()
         if not may_stand:
@@ -154,7 +165,11 @@ class RaftCore:
         """Process a message from another metadata node. The sender need not be a member as far as
         this node knows, because this node's log may be too old."""
         self._enter()
-        self._votes.mark_seen(sender)
+        if not self._accepts_history(sender, envelope):
+            return
+        # The votes and acknowledgements of a blank voter count only for the start of a history.
+        if envelope.history is None or envelope.history.is_established:
+            self._votes.mark_seen(sender)
         if not self.leads:  # followers send nothing to each other, and a vote may elect this node
             self._last_contact_ms = dict.fromkeys(
                 self._members.followers, self._clock.monotonic_ms()
@@ -185,6 +200,37 @@ class RaftCore:
         is_follower = self.leads and sender in self.membership.members
         if is_follower and shows_loss(envelope, self.term, self.peer(sender)[1]):
             self._send_message(sender, EntriesLost(self._journal.last_index))
+
+    def _accepts_history(self, sender: int, envelope: RaftEnvelope) -> bool:
+        if self.awaits_admission:
+            return False
+        other = envelope.history if RaftRule.OWN_HISTORY_ONLY in self._rules else None
+        is_admitted = self._non_voting.until > 0
+        meeting = self._history.meet(sender, other, envelope.message, is_admitted=is_admitted)
+        match meeting:
+            case Meeting.NOTIFY:
+                self._send_message(sender, TermNotice())
+            case Meeting.AWAIT_ADMISSION:
+                self.awaits_admission = True
+                self._become_follower()
+            case Meeting.STOP:
+                assert other is not None
+                self.fail(
+                    describe_other_history(self.node_id, self.history_id, sender, other.history_id)
+                )
+        return meeting is Meeting.ACCEPT
+
+    def admit(self, point: RecoveryPoint) -> None:
+        """Join the history that this blank node has met, as a late voter with an empty log. After a
+        crash before the last step, the node is still blank."""
+        self._enter()
+        assert self.awaits_admission
+        self._votes.mark_journal(EMPTY_MARK)
+        self._journal.clear()
+        if point.term >= self.term:
+            self._node._SyncObj__setCurrentTerm(point.term, point.leader_id)
+        self._votes.set_non_voting_until(point.index)
+        self.awaits_admission = False
 
     def _note_for_backoff(self, sender: int, envelope: RaftEnvelope, now_ms: int) -> None:
         voters = self.membership.voters
@@ -282,9 +328,12 @@ class RaftCore:
         self._enter()
         if self.leads:
             self._announce_resignation()
-            self._node._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
-            self._node._SyncObj__raftLeader = None
-            self._postpone_election(2 * self._config.election_timeout_max_ms)
+            self._become_follower()
+
+    def _become_follower(self) -> None:
+        self._node._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
+        self._node._SyncObj__raftLeader = None
+        self._postpone_election(2 * self._config.election_timeout_max_ms)
 
     def _announce_resignation(self) -> None:
         successors = self._connected & self.membership.voters.keys() if self.leads else set()
@@ -307,12 +356,12 @@ class RaftCore:
     @property
     def membership(self) -> Membership:
         """The newest membership in the log, which is in effect even if it is not committed."""
-        return self._history.latest
+        return self._memberships.latest
 
     @property
     def committed_membership(self) -> Membership:
         """The newest membership that this node knows to be committed."""
-        return self._history.at(self.commit_index)
+        return self._memberships.at(self.commit_index)
 
     @property
     def is_only_voter(self) -> bool:
@@ -359,6 +408,11 @@ class RaftCore:
         return self._non_voting.until
 
     @property
+    def history_id(self) -> int | None:
+        """The id of this node's established history, or None while the node is blank."""
+        return self._history.established_id
+
+    @property
     def unseen(self) -> frozenset[int]:
         """Other voters that have never sent this node a message since its folder was formatted."""
         return self._votes.unseen
@@ -374,6 +428,8 @@ class RaftCore:
     def due_ms(self) -> int | None:
         """Milliseconds until the next tick is due; None if there is no work until an event."""
         self._enter()
+        if self.awaits_admission:
+            return None
         if self.leads:
             if self.is_only_voter and not self._connected:
                 return None
@@ -401,6 +457,7 @@ class RaftCore:
 
     def apply(self, index: int, command: bytes) -> list[bytes] | None:
         """Apply a committed entry."""
+        self._history.note_committed(index)
         if command[:1] == bytes([KIND_NOTHING]):
             return None
         if command[:1] == bytes([KIND_MEMBERSHIP]):
@@ -415,16 +472,25 @@ class RaftCore:
     def dump(self, last: LogEntry, previous: LogEntry) -> RaftSnapshot:
         """A snapshot of the state, whose last two entries are these."""
         try:
-            return RaftSnapshot(last, previous, self._dump(), self._history.logged_at(last.index))
+            return RaftSnapshot(
+                last, previous, self._dump(), self._memberships.logged_at(last.index)
+            )
         except Exception as error:  # noqa: BLE001 - the state can no longer be trusted
             self.fail(f"dumping the state raised {error!r}")
 
     def restore(self, snapshot: RaftSnapshot) -> None:
         """Replace the state."""
+        self._history.note_committed(snapshot.last.index)
         try:
             self._restore(snapshot.last.index, snapshot.state)
         except Exception as error:  # noqa: BLE001 - the library would continue without a state
             self.fail(f"restoring the snapshot up to {snapshot.last.index} raised {error!r}")
+
+    def _complete_entry(self, entry: LogEntry) -> LogEntry:
+        """Add the history's id to the empty entry with which the first leader begins its term."""
+        if entry.index == FOUNDING_INDEX and self.leads:
+            return entry._replace(command=self._history.founding_command(self.term))
+        return entry
 
     def send_from_pysyncobj(self, peer: int, message: dict[str, Any]) -> bool:
         """Send a message of the library, unless it is of a kind that is not used here."""
@@ -445,7 +511,8 @@ class RaftCore:
     def _send_message(self, peer: int, message: Message) -> bool:
         # Others may rely on the message, so everything in the log must be on this disk first.
         self._journal.sync()
-        return self._send(peer, RaftEnvelope(self.term, message))
+        history = self._history.sent_with(message, self.term)
+        return self._send(peer, RaftEnvelope(self.term, message, history))
 
     def _deliver(self, node: VoterNode, message: Message) -> None:
         from_leader = (
@@ -482,7 +549,7 @@ class RaftCore:
         """Give the library the newest membership in the log. This must follow every step that can
         change the log, before the library counts votes or acknowledgements again."""
         try:
-            self._history.follow(self._journal.entries, self._snapshots.membership)
+            self._memberships.follow(self._journal.entries, self._snapshots.membership)
         except ValueError as error:
             self.fail(f"the log has an invalid membership: {error}")
         for added in self._members.follow(self.membership, self._journal.last_index, self._clock):

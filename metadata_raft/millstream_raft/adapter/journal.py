@@ -1,5 +1,6 @@
 """Adapts the journal and the vote file to the interface that PySyncObj expects of its journal."""
 
+from collections.abc import Callable
 from typing import Any
 
 from millstream_raft.raft_messages import LogEntry
@@ -15,7 +16,15 @@ _MARK_EVERY_S = 10
 class PySyncObjJournal:
     """Replaces PySyncObj's ``Journal``; the method names are PySyncObj's."""
 
-    def __init__(self, journal: Journal, votes: VoteFile, committed_index: int) -> None:
+    def __init__(
+        self,
+        journal: Journal,
+        votes: VoteFile,
+        committed_index: int,
+        complete: Callable[[LogEntry], LogEntry],
+    ) -> None:
+        """``complete`` returns the entry to store for each entry that PySyncObj appends."""
+        self._complete = complete
         self._journal = journal
         self._committed_index = committed_index
         self._votes = votes
@@ -26,7 +35,7 @@ class PySyncObjJournal:
     def add(self, command: bytes, idx: int, term: int) -> None:
         entry = LogEntry(command, idx, term)
         if self._boundary is None:
-            self._journal.append(entry)
+            self._journal.append(self._complete(entry))
             return
         # After a snapshot, PySyncObj calls ``clear`` and then adds the last two entries in it.
         self._boundary.append(entry)

@@ -62,6 +62,7 @@ _METHODS = (
     "_SyncObj__generateRaftTimeout",
     "_SyncObj__loadDumpFile",
     "_SyncObj__onMessageReceived",
+    "_SyncObj__setCurrentTerm",
     "_SyncObj__setState",
     "_applyCommand",
     "_isLeader",

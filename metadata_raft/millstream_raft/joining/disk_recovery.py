@@ -54,6 +54,8 @@ class VoterReport(Struct, frozen=True):
     membership: Membership | None = None
     #: The voters with which its quorum was formed; empty from such a release.
     initial_voter_ids: frozenset[int] = frozenset()
+    #: True if it belongs to no history yet; see ``own_history``.
+    is_blank: bool = False
 
 
 class RecoveryPoint(Struct, frozen=True):
@@ -86,6 +88,7 @@ class LostDisk:
         """Return the state in which the voter starts. Before each call, the caller must commit a
         new entry and then request all reports. Raises NotRecoverable; a call with newer reports may
         succeed."""
+        reports = without_blank(reports)
         try:
             leader_id, term = self._agreement(reports)
         except NotRecoverable:
@@ -116,12 +119,23 @@ class LostDisk:
         missing = sorted(seen_voters(self._others, reports) - reports.keys())
         if missing:
             raise NotRecoverable(
-                f"metadata node {', '.join(map(str, missing))} does not respond. All other "
-                "metadata nodes must be running, because one of them may have the only remaining "
-                "copy of entries that were on the lost disk"
+                f"metadata node {', '.join(map(str, missing))} does not respond, or is empty. All "
+                "other metadata nodes must be running, because one of them may have the only "
+                "remaining copy of entries that were on the lost disk"
             )
-        check_cluster_and_voter(self._cluster_id, self._node_id, reports)
+        check_cluster(self._cluster_id, reports)
+        for voter, report in sorted(reports.items()):
+            if self._node_id in report.connected:
+                raise NotRecoverable(
+                    f"metadata node {voter} is connected to node {self._node_id}: stop node "
+                    f"{self._node_id} first"
+                )
         return common_leader(reports)
+
+
+def without_blank(reports: Mapping[int, VoterReport]) -> dict[int, VoterReport]:
+    """Omit the blank voters. They know nothing about the history, like voters that are down."""
+    return {voter: report for voter, report in reports.items() if not report.is_blank}
 
 
 def seen_voters(others: frozenset[int], reports: Mapping[int, VoterReport]) -> frozenset[int]:
@@ -150,18 +164,12 @@ def settled_membership(
     return first
 
 
-def check_cluster_and_voter(
-    cluster_id: str, node_id: int, reports: Mapping[int, VoterReport]
-) -> None:
-    """Raise NotRecoverable unless the others belong to this cluster, and this voter is down."""
+def check_cluster(cluster_id: str, reports: Mapping[int, VoterReport]) -> None:
+    """Raise NotRecoverable unless the other voters belong to this cluster."""
     for voter, report in sorted(reports.items()):
         if report.cluster_id != cluster_id:
             raise NotRecoverable(
                 f"metadata node {voter} belongs to cluster {report.cluster_id}, not to {cluster_id}"
-            )
-        if node_id in report.connected:
-            raise NotRecoverable(
-                f"metadata node {voter} is connected to node {node_id}: stop node {node_id} first"
             )
 
 

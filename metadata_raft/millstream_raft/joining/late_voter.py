@@ -4,7 +4,11 @@ Volumes are attached and container images are pulled at different speeds. When t
 for the first time, the others may therefore already have elected a leader and written entries. This
 *newcomer* looks like a voter that lost its disk. The difference is that no other voter has ever
 received a message from it: before a voter acts on the first message from another voter, it durably
-records the sender (``vote.VoteState.unseen``).
+records the sender (``vote.VoteState.unseen``). The messages of a blank voter are exempt, because
+they count only for the empty entries that begin a history (``own_history``).
+
+``format`` asks for the admission if it reaches a voter with a log. Otherwise the running node asks
+as soon as it meets such a voter, and until then acts as if it were down.
 
 ``admission`` uses reports that the other voters make **after** they have committed an entry that
 was created while the newcomer was down. Let I be that entry, T its term, and Q the majority that
@@ -38,10 +42,11 @@ from millstream_raft.joining.disk_recovery import (
     NotRecoverable,
     RecoveryPoint,
     VoterReport,
-    check_cluster_and_voter,
+    check_cluster,
     common_leader,
     seen_voters,
     settled_membership,
+    without_blank,
 )
 
 
@@ -55,9 +60,11 @@ def admission(
 ) -> RecoveryPoint:
     """Return the initial state of a voter that has never taken part in the cluster.
 
-    The caller must commit a new entry while this voter is down, and then request ``reports``.
-    Raises KnownVoter, which is final, or NotRecoverable if a call with newer reports may succeed.
+    The caller must commit a new entry while this voter is down or awaits its admission, and then
+    request ``reports``. Raises KnownVoter, which is final, or NotRecoverable if a call with newer
+    reports may succeed.
     """
+    reports = without_blank(reports)
     for voter, report in sorted(reports.items()):
         if node_id not in report.unseen:
             raise KnownVoter(
@@ -71,7 +78,7 @@ def admission(
             f"metadata node {', '.join(map(str, missing))} does not respond, but must confirm "
             f"that node {node_id} never took part in this cluster"
         )
-    check_cluster_and_voter(cluster_id, node_id, reports)
+    check_cluster(cluster_id, reports)
     leader_id, term = common_leader(reports)
     return RecoveryPoint(
         leader_id,

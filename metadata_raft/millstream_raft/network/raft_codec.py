@@ -12,6 +12,7 @@ from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
     EntriesLost,
+    History,
     InstallSnapshot,
     LeaderLeaves,
     LogEntry,
@@ -36,6 +37,11 @@ class MalformedMessage(Exception):
 def encode(envelope: RaftEnvelope) -> wire.RaftMessage:
     """Convert a message to Protobuf."""
     out = wire.RaftMessage(sender_term=envelope.sender_term)
+    if (history := envelope.history) is not None:
+        out.history.SetInParent()
+        out.history.is_established = history.is_established
+        if history.history_id is not None:
+            out.history.history_id = history.history_id
     match envelope.message:
         case RequestVote(term, last_log_index, last_log_term):
             out.request_vote.term = term
@@ -68,7 +74,8 @@ def decode(message: wire.RaftMessage) -> RaftEnvelope:
     decoder = _DECODERS.get(kind or "")
     if decoder is None:
         raise MalformedMessage("unknown kind of message")
-    return RaftEnvelope(_number(message.sender_term, "sender term"), decoder(message))
+    history = _decode_history(message.history) if message.HasField("history") else None
+    return RaftEnvelope(_number(message.sender_term, "sender term"), decoder(message), history)
 
 
 def check_command(command: bytes) -> bytes:
@@ -95,6 +102,14 @@ def _encode_install(message: InstallSnapshot, out: wire.InstallSnapshot) -> None
         out.part.position = message.part.position
         out.part.data = message.part.data
         out.part.complete = message.part.complete
+
+
+def _decode_history(history: wire.RaftHistory) -> History:
+    if history.HasField("history_id"):
+        return History(history.history_id, history.is_established)
+    if history.is_established:
+        raise MalformedMessage("an established history has no id")
+    return History(None, is_established=False)
 
 
 def _decode_vote_request(message: wire.RaftMessage) -> Message:

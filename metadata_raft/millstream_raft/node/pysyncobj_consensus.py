@@ -33,12 +33,14 @@ from millstream_raft.consensus import (
 from millstream_raft.directory_errors import REPLACE_DISK, ForeignDirectory, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import Clock, FailStop, Files, Random
+from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.membership.addresses import AddressBook, PeerRoute
 from millstream_raft.membership.members import Membership, initial_membership
 from millstream_raft.network.links import Links
 from millstream_raft.network.transport import ChannelFactory, RaftServicer
 from millstream_raft.node.group_commit import Proposal, ProposalQueue
 from millstream_raft.node.raft_driver import (
+    Admitted,
     Answered,
     Committed,
     LeadershipSeen,
@@ -60,6 +62,7 @@ from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import RaftEnvelope
 from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.directory import check_directory
+from millstream_raft.storage.history_file import HistoryFile
 from millstream_raft.storage.journal import Journal
 from millstream_raft.storage.snapshot_file import SnapshotFile
 from millstream_raft.storage.vote import VoteFile
@@ -246,6 +249,10 @@ class PySyncObjConsensus:
         """Ask another voter to become the leader, and continue as a follower."""
         self._thread.put(StepDownRequest())
 
+    def admit(self, leader_id: int, term: int, index: int) -> None:
+        """Let this node join the history whose admission it awaits."""
+        self._thread.put(Admitted(RecoveryPoint(leader_id, term, index)))
+
     async def barrier(self, timeout_ms: int) -> int:
         """Prove leadership with a round trip to a majority, and return the applied index."""
         _, index = await self._make(None, timeout_ms)
@@ -387,6 +394,7 @@ class PySyncObjConsensus:
                 self._directory, self._cluster_id, self._node_id, self._files
             )
             votes = VoteFile(self._directory, self._files, self._fail_stop)
+            history = HistoryFile(self._directory, self._files, self._fail_stop)
             snapshots = SnapshotFile(self._directory, self._files, self._fail_stop)
             journal = Journal(
                 self._directory, self._files, self._fail_stop, self._rules, votes.journal_mark
@@ -400,6 +408,7 @@ class PySyncObjConsensus:
             identity.voter_ids,
             journal=journal,
             votes=votes,
+            history=history,
             snapshots=snapshots,
             apply=replica.apply,
             dump=replica.dump,

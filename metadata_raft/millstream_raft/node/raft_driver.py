@@ -17,6 +17,7 @@ from millstream_raft.consensus import (
     StateMachine,
     VoterStatus,
 )
+from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.membership.members import Membership
 from millstream_raft.node.group_commit import Proposal, ProposalQueue, decode_batch, encode_batch
 from millstream_raft.raft_messages import RaftEnvelope
@@ -54,7 +55,15 @@ class StepDownRequest(Struct, frozen=True):
     """Another voter should become the leader, while this node keeps running."""
 
 
-Event = MessageArrived | PeerConnected | PeerDisconnected | ResignRequest | StepDownRequest
+class Admitted(Struct, frozen=True):
+    """The other voters have admitted this node, which awaited that."""
+
+    point: RecoveryPoint
+
+
+Event = (
+    MessageArrived | PeerConnected | PeerDisconnected | ResignRequest | StepDownRequest | Admitted
+)
 
 
 class OutgoingMessage(Struct, frozen=True):
@@ -179,6 +188,8 @@ class RaftDriver:
                     self._core.leave()
                 case StepDownRequest():
                     self._core.step_down()
+                case Admitted(point) if self._core.awaits_admission:
+                    self._core.admit(point)
         self._core.tick()
         self._observe_leadership()
         if self._may_propose():
@@ -230,6 +241,8 @@ class RaftDriver:
             unseen=self._core.unseen,
             learners=learners,
             is_member=core.node_id in core.membership.members,
+            history_id=core.history_id,
+            awaits_admission=core.awaits_admission,
         )
 
     def close(self) -> list[Outcome]:

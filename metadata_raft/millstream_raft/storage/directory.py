@@ -3,7 +3,7 @@
 A node never creates its folder by itself. An empty folder may mean that the disk was lost, and a
 voter that lost acknowledged entries can elect a leader that lacks committed entries (invariant 37,
 empty folders). If other voters already have a log, ``late_voter`` distinguishes a new voter from
-one that lost its disk.
+one that lost its disk. If they are all down, ``own_history`` keeps the new folder out of their log.
 """
 
 import os.path
@@ -26,15 +26,15 @@ from millstream_raft.directory_errors import (
 from millstream_raft.interfaces import Files
 from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.membership.members import Membership, membership_from, membership_message
-from millstream_raft.raft_messages import FIRST_ENTRY
-from millstream_raft.storage import journal, snapshot_file, vote
+from millstream_raft.raft_messages import FIRST_ENTRY, is_unused
+from millstream_raft.storage import history_file, journal, snapshot_file, vote
 from millstream_raft.storage.checked_file import (
     decode_checked,
     encode_checked,
     read_from_disk,
     replace_file,
 )
-from millstream_raft.storage.journal_format import encode_file
+from millstream_raft.storage.journal_format import decode_file, encode_file
 from millstream_raft.storage.vote import VoteState
 
 FILE_NAME = "identity"
@@ -110,10 +110,15 @@ def format_non_voting(
     """Create the folder of a voter that lost its disk (``disk_recovery``), or of a node that will
     be added to the quorum (``new_member``). ``voters`` are the initial voters. The log is
     empty, and the node is non-voting until the log has every entry that its id may have
-    acknowledged. The folder is durable on return. Raises AlreadyFormatted, ValueError or
-    OSError."""
+    acknowledged. The folder may exist if it is blank, and is durable on return. Raises
+    AlreadyFormatted, ValueError or OSError."""
     identity = RaftIdentity(cluster_id, node_id, frozenset(voters), point.membership)
-    _make_folder(path, identity, _non_voting(point), files)
+    if is_formatted(path, files) and is_blank(path, files):
+        # The folder stays blank until its log is empty. Its vote file has the log's former length.
+        _write_files(path, identity, VoteState(unseen=_others(identity)), files)
+        _write_files(path, identity, _non_voting(point), files)
+    else:
+        _make_folder(path, identity, _non_voting(point), files)
 
 
 def _non_voting(point: RecoveryPoint) -> VoteState:
@@ -134,6 +139,10 @@ def _make_folder(path: str, identity: RaftIdentity, vote_state: VoteState, files
     _check_identity(identity)
     files.make_directory(path, private=True)
     _refuse_used_folder(path, files)
+    _write_files(path, identity, vote_state, files)
+
+
+def _write_files(path: str, identity: RaftIdentity, vote_state: VoteState, files: Files) -> None:
     replace_file(files, os.path.join(path, vote.FILE_NAME), [vote.encode_vote(vote_state)])
     replace_file(files, os.path.join(path, journal.FILE_NAME), [encode_file([FIRST_ENTRY])])
     # Written last: if this file exists, the others do too.
@@ -144,6 +153,22 @@ def _make_folder(path: str, identity: RaftIdentity, vote_state: VoteState, files
 def is_formatted(path: str, files: Files) -> bool:
     """True if the folder was formatted completely. May raise OSError."""
     return files.exists(os.path.join(path, FILE_NAME))
+
+
+def is_blank(path: str, files: Files) -> bool:
+    """True if a formatted folder belongs to no history, and has not been admitted to one. Such a
+    folder has nothing to lose. May raise OSError."""
+    log, votes = (os.path.join(path, name) for name in (journal.FILE_NAME, vote.FILE_NAME))
+    try:
+        return (
+            all(map(files.exists, (log, votes)))
+            and not files.exists(os.path.join(path, snapshot_file.FILE_NAME))
+            and not history_file.read_history(path, files).HasField("established_id")
+            and not vote.decode_vote(read_from_disk(files, votes), votes).non_voting_until
+            and is_unused(decode_file(read_from_disk(files, log), log).entries)
+        )
+    except RaftDirectoryError:
+        return False
 
 
 def read_identity(path: str, files: Files) -> RaftIdentity:
@@ -213,6 +238,7 @@ __all__ = [
     "format_late_voter",
     "format_node",
     "format_non_voting",
+    "is_blank",
     "is_formatted",
     "read_identity",
 ]

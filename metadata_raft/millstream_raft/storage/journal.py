@@ -12,7 +12,7 @@ import os.path
 
 from millstream_raft.directory_errors import DirectoryDamaged
 from millstream_raft.interfaces import FailStop, File, Files
-from millstream_raft.raft_messages import LogEntry
+from millstream_raft.raft_messages import FIRST_ENTRY, LogEntry
 from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.checked_file import read_from_disk, replace_file
 from millstream_raft.storage.journal_format import (
@@ -23,6 +23,9 @@ from millstream_raft.storage.journal_format import (
 )
 
 FILE_NAME = "journal"
+_EMPTY_BYTES = len(encode_file([FIRST_ENTRY]))
+#: The mark of a journal that has just been formatted.
+EMPTY_MARK = JournalMark(FIRST_ENTRY.index, _EMPTY_BYTES, _EMPTY_BYTES)
 
 
 class Journal:
@@ -136,6 +139,11 @@ class Journal:
         ):
             tail = self.entries[offset + 1 :]
         self.entries[:] = [previous, last, *tail]
+        self._rewrite()
+
+    def clear(self) -> None:
+        """Remove all entries except ``FIRST_ENTRY``. The vote file must have ``EMPTY_MARK``."""
+        self.entries[:] = [FIRST_ENTRY]
         self._rewrite()
 
     def close(self) -> None:

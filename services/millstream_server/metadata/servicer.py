@@ -15,6 +15,7 @@ from millstream_raft.consensus import Consensus, ConsensusStatus
 from millstream_raft.membership.members import Membership, membership_message
 from millstream_raft.network.transport import RaftServicer
 from millstream_server.cluster.serving.public_messages import hydrate_reply
+from millstream_server.cluster.session.known_history import check_history
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream
@@ -59,7 +60,10 @@ class ControllerServicer:
                     Reason.INVALID_REQUEST, "the first message is not a registration"
                 )
             caller.check_is_node(first.registration.node_id)
+            if self._controller.is_active:  # Only the majority's history stops a node.
+                self._check_history(first.registration)
             session, registered = await self._liveness.register(first.registration)
+            registered.history_id = self._consensus.status().history_id or 0
             await stream.write(pb.NodeSessionResponse(registered=registered))
             while (request := await _next_request(stream, session)) is not grpc.aio.EOF:
                 if request.WhichOneof("kind") != "heartbeat":
@@ -91,9 +95,15 @@ class ControllerServicer:
                     # This node's image may never change again, but it can point to the voters.
                     yield pb.WatchImageResponse(membership=membership_message(committed))
                     raise ServiceError(Reason.UNAVAILABLE, "the metadata node is not a voter")
+                self._check_history(request)
                 if committed != sent:
                     response.membership.CopyFrom(membership_message(sent := committed))
                 yield response
+
+    def _check_history(self, request: pb.Registration | pb.WatchImageRequest) -> None:
+        if request.HasField("history_id"):
+            status = self._consensus.status()
+            check_history(request.node_id, request.history_id, status.node_id, status.history_id)
 
     async def read_barrier(
         self, request: pb.ReadBarrierRequest, caller: Caller
@@ -128,6 +138,7 @@ class ControllerServicer:
             initial_voter_ids=sorted(consensus.initial_voter_ids),
             node_id=status.node_id,
             advertised_address=self._identity.reachable_address,
+            is_blank=status.history_id is None,
         )
 
     async def alter_quorum(

@@ -5,14 +5,18 @@ writes, so a folder without it is not formatted. The Raft log (``metadata/``) an
 (``log/``) have their own identities, to detect if these subfolders were swapped.
 """
 
+import asyncio
 import json
 import os.path
 
+import structlog
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.runtime.system.interfaces import DirectoryLock, Files
 
+_log = structlog.get_logger()
 FILE_NAME = "node.json"
 FORMAT_VERSION = 1
 METADATA_FOLDER = "metadata"
@@ -29,6 +33,8 @@ class FolderIdentity(Struct, frozen=True):
 
     cluster_id: str
     node_id: int
+    #: The history of the metadata in which the node has registered as a broker or coordinator.
+    history_id: int | None = None
 
 
 class DataFolder:
@@ -88,7 +94,8 @@ class DataFolder:
             finally:
                 file.close()
             version = content["format_version"]
-            identity = FolderIdentity(content["cluster_id"], content["node_id"])
+            history_id = int(content["history_id"], 16) if "history_id" in content else None
+            identity = FolderIdentity(content["cluster_id"], content["node_id"], history_id)
         except OSError as error:
             raise DataFolderError(f"cannot read {path}: {error.strerror}") from None
         except (ValueError, KeyError, TypeError):
@@ -107,6 +114,8 @@ class DataFolder:
             "cluster_id": identity.cluster_id,
             "node_id": identity.node_id,
         }
+        if identity.history_id is not None:
+            content["history_id"] = f"{identity.history_id:x}"
         path = os.path.join(self.path, FILE_NAME)
         file = self._files.open(f"{path}.tmp", create=True)
         try:
@@ -117,6 +126,14 @@ class DataFolder:
             file.close()
         self._files.rename(f"{path}.tmp", path)
         self._files.sync_directory(self.path)
+
+    async def store_history(self, identity: FolderIdentity, history_id: int) -> None:
+        """Add a history to the identity. A full disk must not keep the node out of its cluster, so
+        a failure is only logged, and the next start tries again."""
+        try:
+            await asyncio.to_thread(self.write_identity, replace(identity, history_id=history_id))
+        except OSError as error:
+            _log.warning("cannot store the metadata's history", path=self.path, reason=str(error))
 
     def check_identity(self, found: FolderIdentity, cluster_id: str, node_id: int) -> None:
         """Raise DataFolderError unless the folder belongs to this node. An empty cluster id is not

@@ -8,9 +8,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 
 import grpc
+import structlog
 
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
+from millstream_raft.consensus import Consensus
+from millstream_raft.interfaces import FailStop
 from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
 from millstream_raft.joining.late_voter import KnownVoter, admission
 from millstream_server.node.config import NodeConfig
@@ -24,9 +27,11 @@ from millstream_server.node.voter_reports import (
 )
 from millstream_server.runtime.network.channels import Dial
 
+_log = structlog.get_logger()
 #: Long enough for an election, or for another node to restart.
 _RETRY_S = 15.0
 _PAUSE_S = 0.25
+_POLL_S = 0.05
 _COMMIT_TIMEOUT_S = 5.0
 
 #: Returns the point in the log from which the configured node starts. Raises DataFolderError.
@@ -57,13 +62,7 @@ async def join_late(
     deadline_s = loop.time() + retry_s
     while True:
         try:
-            # In this order, because the reports must be newer than the entry.
-            committed = await commit_entry(others, dial)
-            reports = await report_voters(others, dial)
-            point = admission(identity.cluster_id, identity.node_id, frozenset(others), reports)
-            if committed:
-                return point
-            reason = "the metadata nodes have no leader with a majority"
+            return await _ask_once(identity, others, dial, commit_entry, report_voters)
         except KnownVoter as error:
             raise DataFolderError(str(error)) from None
         except NotRecoverable as error:
@@ -74,6 +73,48 @@ async def join_late(
                 f"{reason}. Try again when all of them are running"
             )
         await asyncio.sleep(_PAUSE_S)
+
+
+async def keep_asking_for_admission(
+    consensus: Consensus, identity: FolderIdentity, dial: Dial, fail_stop: FailStop
+) -> None:
+    """Ask for the admission of a running node whenever it awaits that, until it belongs to a
+    history. A node that may have lost its disk is stopped."""
+    logged = ""
+    while (status := consensus.status()).history_id is None and not status.non_voting_until:
+        if status.awaits_admission:
+            others = without(consensus.membership.voters, identity.node_id)
+            try:
+                point = await _ask_once(identity, others, dial, commit_entry, report_voters)
+            except KnownVoter as error:
+                fail_stop(str(error))
+            except NotRecoverable as error:
+                if logged != (logged := str(error)):
+                    _log.warning(
+                        "this node's metadata folder is empty, so it waits to be admitted by the "
+                        "other metadata nodes",
+                        reason=logged,
+                    )
+            else:
+                consensus.admit(point.leader_id, point.term, point.index)
+        await asyncio.sleep(_PAUSE_S if status.awaits_admission else _POLL_S)
+
+
+async def _ask_once(
+    identity: FolderIdentity,
+    others: Mapping[int, str],
+    dial: Dial,
+    commit_entry: EntryCommitter,
+    report_voters: VoterReporter,
+) -> RecoveryPoint:
+    """Raises KnownVoter or NotRecoverable."""
+    # In this order, because the reports must be newer than the entry.
+    committed = await commit_entry(others, dial)
+    reports = await report_voters(others, dial)
+    point = admission(identity.cluster_id, identity.node_id, frozenset(others), reports)
+    if not committed:
+        raise NotRecoverable("the metadata nodes have no leader with a majority")
+    return point
 
 
 async def commit_entry(voters: Mapping[int, str], dial: Dial) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable
+from functools import partial
 from importlib import metadata
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -27,6 +28,7 @@ from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.serving.listener_warnings import ListenerWarnings
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.node import secret_files, settings
 from millstream_server.node.ballast import Ballast
@@ -158,7 +160,8 @@ class Node:
         """Recover the data on the disk, then serve. Raises NodeStartError or DataFolderError."""
         self._descriptor_limit = raise_descriptor_limit()
         self._folder.lock()
-        cluster_id = self._own_cluster_id()
+        owner = self._folder_owner()
+        cluster_id = owner.cluster_id
         self._cluster_clock = ClusterClock(self._clock, self._clock_marker.load())
         if "broker" in self._config.process_roles:
             await self._clock_marker.start(self._cluster_clock)
@@ -184,7 +187,7 @@ class Node:
         identity = self._identity(cluster_id, self._ports)
         _log.info("starting", node_id=identity.node_id, roles=sorted(identity.roles))
         try:
-            await self._wire(identity, self._server)
+            await self._wire(identity, owner, self._server)
             await self._serve(identity, self._server, self._ports)
         except (StorageError, RaftDirectoryError, ServiceError, OSError) as error:
             raise NodeStartError(str(error)) from error
@@ -313,12 +316,12 @@ class Node:
 
     # Starting
 
-    def _own_cluster_id(self) -> str:
+    def _folder_owner(self) -> FolderIdentity:
         found = self._folder.read_identity()
         config = self._config
         if found is not None:
             self._folder.check_identity(found, config.cluster_id, config.node_id)
-            return found.cluster_id
+            return found
         if "metadata" in config.process_roles:
             raise NodeStartError(
                 f"{self._folder.path} is not formatted: if this node is new, run "
@@ -329,8 +332,9 @@ class Node:
         if not config.cluster_id:
             raise NodeStartError("set cluster.id to the same value on every node of the cluster")
         # A broker or coordinator may start with an empty folder: it registers as a new incarnation.
-        self._folder.write_identity(FolderIdentity(config.cluster_id, config.node_id))
-        return config.cluster_id
+        owner = FolderIdentity(config.cluster_id, config.node_id)
+        self._folder.write_identity(owner)
+        return owner
 
     def _load_certificates(self, cluster_id: str) -> Certificates:
         try:
@@ -407,7 +411,9 @@ class Node:
         ).labels(str(identity.node_id), identity.rack).set(1)
         return identity
 
-    async def _wire(self, identity: NodeIdentity, server: GrpcServer) -> None:
+    async def _wire(
+        self, identity: NodeIdentity, owner: FolderIdentity, server: GrpcServer
+    ) -> None:
         config = self._config
         ports: dict[str, Any] = {
             "random": self._random,
@@ -422,6 +428,7 @@ class Node:
         dial = dialling_itself_at(listener, config.node_id, dial_others)
         if "metadata" in identity.roles:
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
+            from millstream_server.node.joining import keep_asking_for_admission
 
             metadata_config = settings.metadata_config(config, voters, self._log_topics)
             quorum = quorum_on_disk(
@@ -438,6 +445,10 @@ class Node:
             self._metadata = MetadataApp(
                 metadata_config, identity, quorum, clock=self._clock, dial=dial, **ports
             )
+            ask = partial(
+                keep_asking_for_admission, self._metadata.consensus, owner, dial, self._fail_stop
+            )
+            self._tasks.start("node-asks-for-admission", ask)
         registration = NodeRegistration() if "coordinator" in identity.roles else None
         if "broker" in identity.roles:
             from millstream_server.node.broker_app import BrokerApp
@@ -473,6 +484,9 @@ class Node:
             dial=dial,
             stored_voters=self._voters_file.read(),
             store_voters=self._voters_file.store,
+            history=KnownHistory(
+                owner.history_id, partial(self._folder.store_history, owner), self._fail_stop
+            ),
         )
         self._view.subscribe(self._update_log_topics)  # Later subscribers read the log topics.
         server.table.gate = self._guard = Guard(

@@ -8,7 +8,7 @@ nothing depends on the lost disk. Raft's ``joining/disk_recovery.py`` explains w
 import asyncio
 
 from millstream_raft.joining.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
-from millstream_raft.storage.directory import format_non_voting, is_formatted
+from millstream_raft.storage.directory import format_non_voting, is_blank, is_formatted
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError, locked_for_formatting
@@ -35,7 +35,8 @@ async def replace_disk(
     AlreadyFormattedError if the folder has data, and DataFolderError for any other failure."""
     with locked_for_formatting(config, files) as folder:
         cluster_id = _known_cluster_id(folder, config)
-        if is_formatted(folder.metadata_path, files):
+        # A plain ``format`` leaves a blank folder if it reaches no other voter.
+        if is_formatted(folder.metadata_path, files) and not is_blank(folder.metadata_path, files):
             raise AlreadyFormattedError(
                 f"{folder.metadata_path} already has data: if it is corrupt, move it away first"
             )

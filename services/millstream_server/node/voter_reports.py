@@ -55,6 +55,7 @@ async def report_voters(voters: Mapping[int, str], dial: Dial) -> Mapping[int, V
             unseen=frozenset(answer.unheard_node_ids),
             membership=membership_from(answer.membership) if answer.membership.voters else None,
             initial_voter_ids=frozenset(answer.initial_voter_ids),
+            is_blank=answer.is_blank,
         )
     return reports
 

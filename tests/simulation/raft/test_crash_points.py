@@ -92,7 +92,7 @@ def test_a_node_that_joins_survives_a_crash_at_any_kind_of_operation():
 
 
 def test_a_folder_that_becomes_non_voting_only_after_its_formatting_is_found():
-    tally, kind = Tally(), Operation("sync_directory", "/", "directory._make_folder")
+    tally, kind = Tally(), Operation("sync_directory", "/", "directory._write_files")
     with non_voting_too_late():
         crash_at(tally, 1, places_of_the_joining_node()[kind], kind, Loss.NOTHING, changing_members)
     assert any("may vote before it has caught up" in found for found in tally.violations)

@@ -5,7 +5,7 @@ changes what happens in a schedule, or how often, takes new ones from there."""
 import pytest
 
 from millstream_raft.rules import ALL_RULES, RaftRule
-from tests.fakes.raft_layer import MEMBERSHIP_RULES, layer_schedule, membership_schedule
+from tests.fakes.raft_layer import MEMBERSHIP_RULES, schedule_for
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_witness import Violation
 
@@ -22,6 +22,7 @@ SEEDS = {
     RaftRule.ONE_CHANGE_AT_A_TIME: 14,
     RaftRule.OWN_TERM_BEFORE_CHANGE: 5,
     RaftRule.OWN_TERM_BEFORE_LEARNERS: 47,
+    RaftRule.OWN_HISTORY_ONLY: 2,
 }
 
 
@@ -31,16 +32,11 @@ def test_every_rule_has_a_seed():
 
 @pytest.mark.parametrize("rule", SEEDS, ids=lambda rule: rule.name)
 def test_schedule_shows_that_a_rule_is_needed(rule):
-    make = membership_schedule if rule in MEMBERSHIP_RULES else layer_schedule
     with pytest.raises(Violation):
-        play_out(make(SEEDS[rule], dropped={rule}))
+        play_out(schedule_for(rule)(SEEDS[rule], dropped={rule}))
 
 
-@pytest.mark.parametrize("seed", sorted({SEEDS[rule] for rule in SEEDS.keys() - MEMBERSHIP_RULES}))
-def test_layer_survives_the_same_schedule(seed):
-    assert play_out(layer_schedule(seed)).leaders
-
-
-@pytest.mark.parametrize("seed", sorted(SEEDS[rule] for rule in MEMBERSHIP_RULES))
-def test_layer_survives_the_same_membership_changes(seed):
-    assert play_out(membership_schedule(seed)).happened["changed"]
+@pytest.mark.parametrize("rule", SEEDS, ids=lambda rule: rule.name)
+def test_layer_survives_the_same_schedule(rule):
+    schedule = play_out(schedule_for(rule)(SEEDS[rule]))
+    assert schedule.happened["changed"] if rule in MEMBERSHIP_RULES else schedule.leaders

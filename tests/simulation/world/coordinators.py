@@ -40,6 +40,7 @@ class CoordinatorMachine(Machine):
             clock=clock,
             random=process.random,
             config=world.settings.cluster,
+            history=self.known_history(),
             registration=NodeRegistration(),
             dial=dial,
         )

@@ -8,7 +8,7 @@ import contextvars
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import grpc
 from msgspec.structs import replace
@@ -22,6 +22,7 @@ from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.cluster.transactions.coordinators import (
     LocalTransactions,
@@ -108,6 +109,9 @@ class Machine(ABC):
         self.before_swap: dict[str, list[Callable[[], object]]] = {}
         # The error with which the program last exited.
         self.gave_up: BaseException | None = None
+        # The history of the metadata that the node has stored, and why it last stopped itself.
+        self.history_id: int | None = None
+        self.stopped_because = ""
         self._starts = 0
         self._kafka: SimKafkaPort | None = None
         self._queues: QueueFront | None = None
@@ -199,6 +203,7 @@ class Machine(ABC):
         self.disk.remove_tree("/data")
         make_durable_folder(self.disk, "/data")
         self.disk.before = before
+        self.history_id = None
 
     def corrupt(self, number: int, where: float, *, cached: bool, part: str = "") -> str | None:
         """Corrupt a byte of a log on the disk. Return the file, or None if no log has durable data.
@@ -237,6 +242,19 @@ class Machine(ABC):
         except Exception as error:  # noqa: BLE001 - a stop that fails is a violation
             process.loop.call_exception_handler({"message": "the stop failed", "exception": error})
         process.loop.call_in(0, process.kill, context=contextvars.Context())
+
+    def known_history(self) -> KnownHistory:
+        """Return the stored history, for the view of a starting process."""
+
+        async def store(history_id: int) -> None:
+            self.history_id = history_id
+
+        def stop(reason: str) -> NoReturn:
+            self.stopped_because = reason
+            self.kill()
+            raise Killed
+
+        return KnownHistory(self.history_id, store, stop)
 
     # Ports
 
@@ -383,6 +401,7 @@ class BrokerMachine(Machine):
             random=process.random,
             config=world.settings.cluster,
             registration=app.registration,
+            history=self.known_history(),
             dial=dial,
         )
         public = MetadataServicer(view, world.settings.cluster)

@@ -74,6 +74,7 @@ class Quorum:
         self.faults = faults
         # Committed entries: (index, entry). Those committed together share an index.
         self.log: list[tuple[int, bytes]] = []
+        self.history_id = 1
         self.term = 0
         self.leader_id: int | None = None
         self.running: dict[int, Voter] = {}

@@ -287,6 +287,8 @@ class ModelConsensus:
             journal_bytes=0,
             proposals_pending=len(self._waiting),
             journal_syncs=0,
+            non_voting_until=0,
+            history_id=self._quorum.history_id,
             voters={
                 voter_id: VoterStatus(voter_id, voter_id in self._quorum.running, 0)
                 for voter_id in self._quorum.voter_ids

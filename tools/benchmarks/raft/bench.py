@@ -25,6 +25,7 @@ from typing import Any
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_follower import ImageFollower
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.runtime.identity import NodeIdentity
@@ -292,7 +293,12 @@ class Watcher:
             version="1",
         )
         follower = ImageFollower(
-            self.followed, self._channels, identity, ClusterConfig(), random.Random(1)
+            self.followed,
+            self._channels,
+            identity,
+            KnownHistory(),
+            ClusterConfig(),
+            random.Random(1),
         )
         self._task = asyncio.create_task(follower.run())
 

@@ -13,6 +13,7 @@ import random
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from prometheus_client import CollectorRegistry
@@ -22,16 +23,21 @@ from millstream_metadata.decisions.nodes import fence
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_raft.consensus import StateMachine
+from millstream_raft.fail_stop import exit_process
 from millstream_raft.network.transport import CHANNEL_OPTIONS
 from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.node.raft_driver import Event, Outcome, RaftDriver
 from millstream_raft.storage.directory import format_node, is_formatted
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
+from millstream_server.node.data_folder import FolderIdentity
+from millstream_server.node.joining import keep_asking_for_admission
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
+from millstream_server.runtime.network.channels import dial_plaintext
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.background_tasks import BackgroundTasks
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 CLUSTER_ID = "raft-bench"
@@ -151,6 +157,7 @@ class Voter:
             metrics=CollectorRegistry(),
         )
         self._address = identity.address
+        self._tasks = BackgroundTasks()
 
     async def run(self) -> None:
         """Serve until stdin ends."""
@@ -163,6 +170,11 @@ class Voter:
         began_s = time.monotonic()
         await self.app.start()
         self.machine.times["start"] = round((time.monotonic() - began_s) * 1000, 2)
+        owner = FolderIdentity(CLUSTER_ID, self.consensus.node_id)
+        ask = partial(
+            keep_asking_for_admission, self.consensus, owner, dial_plaintext, exit_process
+        )
+        self._tasks.start("voter-asks-for-admission", ask)
         reader = asyncio.StreamReader()
         await asyncio.get_running_loop().connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(reader), sys.stdin

@@ -8,6 +8,7 @@ Variables:
 - NODES: the number of voters at the start, from 1 to 5. By default, the seed decides.
 - CHANGES: 1 for membership changes in every schedule, or 0 for none. By default, three of five
   schedules have them.
+- DISKS=1: every schedule begins with the first installation, and has late voters and lost disks.
 - DROP: the name of a rule in ``millstream_raft/rules.py`` to disable. ``all`` disables each rule in
   turn, until a few schedules have failed without it.
 - PLANT: the name of a bug in ``tests/fakes/raft_membership_bugs.py`` to plant, or ``all`` for each
@@ -31,10 +32,11 @@ from typing import Any
 
 from millstream_raft.rules import RaftRule
 from tests.fakes.raft_layer import (
-    MEMBERSHIP_RULES,
+    empty_voter_schedule,
     layer_schedule,
     membership_schedule,
     mixed_schedule,
+    schedule_for,
     voters_of,
 )
 from tests.fakes.raft_membership_bugs import BUGS
@@ -57,9 +59,13 @@ def maker(stock: bool, nodes: int, drop: str, plant: str) -> Callable[[int], Sch
         return lambda seed: stock_schedule(seed, nodes or voters_of(seed))
     dropped = {RaftRule[drop]} if drop else set()
     changes = os.environ.get("CHANGES", "")
-    if not changes and (drop or plant):
-        changes = "1" if plant or dropped <= MEMBERSHIP_RULES else "0"
-    return lambda seed: _SCHEDULES[changes](seed, nodes, dropped)
+    if integer("DISKS", 0):
+        make = empty_voter_schedule
+    elif drop and not changes:
+        make = schedule_for(RaftRule[drop])
+    else:
+        make = _SCHEDULES[changes or ("1" if plant else "")]
+    return lambda seed: make(seed, nodes, dropped)
 
 
 def choice(name: str, choices: Collection[str]) -> str:
@@ -122,7 +128,7 @@ def break_each(variable: str, first: int, nodes: int, seeds: int, minutes: int) 
 
 def main() -> int:
     first, stock = integer("FIRST_SEED", 1), bool(integer("STOCK", 0))
-    has_fixed_voters = stock or choice("CHANGES", ["0", "1"]) == "0"
+    has_fixed_voters = stock or integer("DISKS", 0) or choice("CHANGES", ["0", "1"]) == "0"
     nodes = int(choice("NODES", list("345" if has_fixed_voters else "12345")) or 0)
     drop, plant = choice("DROP", ["all", *RaftRule.__members__]), choice("PLANT", ["all", *BUGS])
     if sum(map(bool, (stock, drop, plant))) > 1:

@@ -111,6 +111,7 @@ class Registration(_message.Message):
     METADATA_VERSIONS_FIELD_NUMBER: _builtins.int
     LISTENERS_FIELD_NUMBER: _builtins.int
     LOG_TOPICS_FIELD_NUMBER: _builtins.int
+    HISTORY_ID_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the node's folder belongs to."""
     node_id: _builtins.int
@@ -137,6 +138,8 @@ class Registration(_message.Message):
     """Host that Kafka clients connect to."""
     kafka_port: _builtins.int
     """Port that Kafka clients connect to. Zero: the node has no Kafka port."""
+    history_id: _builtins.int
+    """Id of the history of the metadata to which the node's folder belongs. Unset: the node has not stored one yet."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_metadata_service_pb2.NodeRole.ValueType]:
         """Broker, coordinator or both."""
@@ -178,12 +181,15 @@ class Registration(_message.Message):
         metadata_versions: _metadata_command_pb2.MetadataVersionReport | None = ...,
         listeners: _abc.Iterable[_metadata_command_pb2.ListenerRecord] | None = ...,
         log_topics: _abc.Iterable[_builtins.str] | None = ...,
+        history_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["metadata_versions", b"metadata_versions"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id", "metadata_versions", b"metadata_versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cluster_id", b"cluster_id", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "listeners", b"listeners", "log_topics", b"log_topics", "metadata_versions", b"metadata_versions", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "clean_shutdown", b"clean_shutdown", "cluster_id", b"cluster_id", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "history_id", b"history_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "listeners", b"listeners", "log_topics", b"log_topics", "metadata_versions", b"metadata_versions", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__history_id: _TypeAlias = _typing.Literal["history_id"]  # noqa: Y015
+    _WhichOneofArgType__history_id: _TypeAlias = _typing.Literal["_history_id", b"_history_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history_id) -> _WhichOneofReturnType__history_id | None: ...
 
 Global___Registration: _TypeAlias = Registration  # noqa: Y015
 
@@ -198,6 +204,7 @@ class Registered(_message.Message):
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CONTROLLER_EPOCH_FIELD_NUMBER: _builtins.int
+    HISTORY_ID_FIELD_NUMBER: _builtins.int
     node_epoch: _builtins.int
     """The node's epoch."""
     session_timeout_ms: _builtins.int
@@ -208,6 +215,8 @@ class Registered(_message.Message):
     """Version of an image that contains the registration."""
     controller_epoch: _builtins.int
     """Active controller's epoch."""
+    history_id: _builtins.int
+    """Id of the history of the metadata. Unset in releases up to 0.6.0."""
     def __init__(
         self,
         *,
@@ -216,12 +225,15 @@ class Registered(_message.Message):
         heartbeat_interval_ms: _builtins.int = ...,
         version: _builtins.int = ...,
         controller_epoch: _builtins.int = ...,
+        history_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["controller_epoch", b"controller_epoch", "heartbeat_interval_ms", b"heartbeat_interval_ms", "node_epoch", b"node_epoch", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "controller_epoch", b"controller_epoch", "heartbeat_interval_ms", b"heartbeat_interval_ms", "history_id", b"history_id", "node_epoch", b"node_epoch", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__history_id: _TypeAlias = _typing.Literal["history_id"]  # noqa: Y015
+    _WhichOneofArgType__history_id: _TypeAlias = _typing.Literal["_history_id", b"_history_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history_id) -> _WhichOneofReturnType__history_id | None: ...
 
 Global___Registered: _TypeAlias = Registered  # noqa: Y015
 
@@ -337,21 +349,27 @@ class WatchImageRequest(_message.Message):
 
     NODE_ID_FIELD_NUMBER: _builtins.int
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    HISTORY_ID_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Id of the calling node, for logging."""
     cluster_id: _builtins.str
     """Id of the cluster that the calling node belongs to. Empty: not known yet."""
+    history_id: _builtins.int
+    """Id of the history of the metadata to which the calling node belongs. Unset: not known yet."""
     def __init__(
         self,
         *,
         node_id: _builtins.int = ...,
         cluster_id: _builtins.str = ...,
+        history_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "cluster_id", b"cluster_id", "history_id", b"history_id", "node_id", b"node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__history_id: _TypeAlias = _typing.Literal["history_id"]  # noqa: Y015
+    _WhichOneofArgType__history_id: _TypeAlias = _typing.Literal["_history_id", b"_history_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history_id) -> _WhichOneofReturnType__history_id | None: ...
 
 Global___WatchImageRequest: _TypeAlias = WatchImageRequest  # noqa: Y015
 
@@ -1544,6 +1562,7 @@ class DescribeQuorumResponse(_message.Message):
     INITIAL_VOTER_IDS_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     ADVERTISED_ADDRESS_FIELD_NUMBER: _builtins.int
+    IS_BLANK_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the responding node's folder belongs to."""
     last_index: _builtins.int
@@ -1552,6 +1571,8 @@ class DescribeQuorumResponse(_message.Message):
     """Id of the responding node. Zero in releases up to 0.2.0."""
     advertised_address: _builtins.str
     """The host:port that the responding node advertises. Empty: unknown."""
+    is_blank: _builtins.bool
+    """True if the responding node belongs to no history of the log yet."""
     @_builtins.property
     def quorum(self) -> _metadata_service_pb2.DescribeQuorumResponse:
         """As this node sees it."""
@@ -1581,10 +1602,11 @@ class DescribeQuorumResponse(_message.Message):
         initial_voter_ids: _abc.Iterable[_builtins.int] | None = ...,
         node_id: _builtins.int = ...,
         advertised_address: _builtins.str = ...,
+        is_blank: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["membership", b"membership", "quorum", b"quorum"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertised_address", b"advertised_address", "cluster_id", b"cluster_id", "initial_voter_ids", b"initial_voter_ids", "last_index", b"last_index", "membership", b"membership", "node_id", b"node_id", "quorum", b"quorum", "unheard_node_ids", b"unheard_node_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertised_address", b"advertised_address", "cluster_id", b"cluster_id", "initial_voter_ids", b"initial_voter_ids", "is_blank", b"is_blank", "last_index", b"last_index", "membership", b"membership", "node_id", b"node_id", "quorum", b"quorum", "unheard_node_ids", b"unheard_node_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

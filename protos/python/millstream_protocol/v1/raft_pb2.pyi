@@ -235,6 +235,7 @@ class RaftMessage(_message.Message):
     TERM_NOTICE_FIELD_NUMBER: _builtins.int
     ENTRIES_LOST_FIELD_NUMBER: _builtins.int
     LEADER_LEAVES_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     sender_term: _builtins.int
     """The sender's current term when it sent the message."""
     @_builtins.property
@@ -269,6 +270,10 @@ class RaftMessage(_message.Message):
     def leader_leaves(self) -> Global___LeaderLeaves:
         """The leader is shutting down."""
 
+    @_builtins.property
+    def history(self) -> Global___RaftHistory:
+        """The history of the sender's log. Unset in releases up to 0.6.0."""
+
     def __init__(
         self,
         *,
@@ -281,16 +286,47 @@ class RaftMessage(_message.Message):
         term_notice: Global___TermNotice | None = ...,
         entries_lost: Global___EntriesLost | None = ...,
         leader_leaves: Global___LeaderLeaves | None = ...,
+        history: Global___RaftHistory | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "request_vote", b"request_vote", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "history", b"history", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "request_vote", b"request_vote", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "request_vote", b"request_vote", "sender_term", b"sender_term", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "history", b"history", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "request_vote", b"request_vote", "sender_term", b"sender_term", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["request_vote", "vote_granted", "append_entries", "install_snapshot", "append_reply", "term_notice", "entries_lost", "leader_leaves"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___RaftMessage: _TypeAlias = RaftMessage  # noqa: Y015
+
+@_typing.final
+class RaftHistory(_message.Message):
+    """One history of the log, which begins with the first election among empty voters."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HISTORY_ID_FIELD_NUMBER: _builtins.int
+    IS_ESTABLISHED_FIELD_NUMBER: _builtins.int
+    history_id: _builtins.int
+    """Its random id, or the id that a candidate with an empty log proposes. Zero: a release up to 0.6.0 began it. Unset: the sender's log
+    is empty.
+    """
+    is_established: _builtins.bool
+    """True if the sender knows that the first entry of this history is committed."""
+    def __init__(
+        self,
+        *,
+        history_id: _builtins.int | None = ...,
+        is_established: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id", "is_established", b"is_established"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__history_id: _TypeAlias = _typing.Literal["history_id"]  # noqa: Y015
+    _WhichOneofArgType__history_id: _TypeAlias = _typing.Literal["_history_id", b"_history_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history_id) -> _WhichOneofReturnType__history_id | None: ...
+
+Global___RaftHistory: _TypeAlias = RaftHistory  # noqa: Y015
 
 @_typing.final
 class RequestVote(_message.Message):

@@ -106,6 +106,56 @@ class RaftVoteFile(_message.Message):
 Global___RaftVoteFile: _TypeAlias = RaftVoteFile  # noqa: Y015
 
 @_typing.final
+class RaftHistoryFile(_message.Message):
+    """The history to which the folder belongs. The file is missing until the node has taken part in an election."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class WitnessedIdsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ESTABLISHED_ID_FIELD_NUMBER: _builtins.int
+    WITNESSED_IDS_FIELD_NUMBER: _builtins.int
+    established_id: _builtins.int
+    """Id of the history, once the node knows that its first entry is committed."""
+    @_builtins.property
+    def witnessed_ids(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """Until then, the id that each candidate last proposed while this node's log was empty, by the candidate's node id."""
+
+    def __init__(
+        self,
+        *,
+        established_id: _builtins.int | None = ...,
+        witnessed_ids: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_established_id", b"_established_id", "established_id", b"established_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_established_id", b"_established_id", "established_id", b"established_id", "witnessed_ids", b"witnessed_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__established_id: _TypeAlias = _typing.Literal["established_id"]  # noqa: Y015
+    _WhichOneofArgType__established_id: _TypeAlias = _typing.Literal["_established_id", b"_established_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__established_id) -> _WhichOneofReturnType__established_id | None: ...
+
+Global___RaftHistoryFile: _TypeAlias = RaftHistoryFile  # noqa: Y015
+
+@_typing.final
 class RaftJournalMark(_message.Message):
     """A synced length of the journal. The journal alone cannot show that its end was truncated."""
 

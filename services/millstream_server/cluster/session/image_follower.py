@@ -23,6 +23,7 @@ from millstream_raft.interfaces import FailStop
 from millstream_raft.membership.members import membership_from
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.session.followed_image import FollowedImage, ImageGapError
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.errors import error_of, raise_status
@@ -41,6 +42,7 @@ class ImageFollower:
         followed: FollowedImage,
         channels: MetadataChannels,
         identity: NodeIdentity,
+        history: KnownHistory,
         config: ClusterConfig,
         random: random.Random,
         fail_stop: FailStop = exit_process,
@@ -50,6 +52,7 @@ class ImageFollower:
         self._followed = followed
         self._channels = channels
         self._identity = identity
+        self._history = history
         self._config = config
         self._random = random
         # How long the next node may take to send the image; doubled after each node that took too
@@ -148,7 +151,9 @@ class ImageFollower:
 
     async def _follow(self, address: str, backoff: Backoff) -> None:
         request = pb.WatchImageRequest(
-            node_id=self._identity.node_id, cluster_id=self._identity.cluster_id
+            node_id=self._identity.node_id,
+            cluster_id=self._identity.cluster_id,
+            history_id=self._history.history_id,
         )
         call = self._channels.stub(address).WatchImage(request)
         self._call, self._following = call, address

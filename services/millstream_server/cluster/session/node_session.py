@@ -27,6 +27,7 @@ from millstream_server.cluster.serving.public_messages import role_numbers
 from millstream_server.cluster.session.controller_client import ControllerClient
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_lag import ImageLag
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.cluster.session.session_lease import SessionLease
 from millstream_server.runtime.identity import NodeIdentity
@@ -55,6 +56,7 @@ class NodeSessionClient:
         random: random.Random,
         switch_followed_node: Callable[[str], None],
         retention: NodeRetention,
+        history: KnownHistory,
     ) -> None:
         """``switch_followed_node`` is called with the controller's address when the followed
         metadata node is behind."""
@@ -67,6 +69,7 @@ class NodeSessionClient:
         self._clock = clock
         self._random = random
         self._retention = retention
+        self._history = history
         self._shutting_down = False
         self._log_dir_offline = False
         # Set to send the next heartbeat immediately.
@@ -142,6 +145,8 @@ class NodeSessionClient:
                 self.refusal = error
                 _log.warning("the controller rejected this node", reason=str(error))
             self._lose_session()
+            if self.node_epoch:  # A starting node stops by itself, because of the refusal.
+                self._history.stop_if_other(error)
         elif error.reason != Reason.NOT_CONTROLLER:
             _log.info("connection to the controller closed", reason=str(error))
 
@@ -178,6 +183,8 @@ class NodeSessionClient:
             call.cancel()
 
     async def _adopt(self, registered: pb.Registered, address: str) -> None:
+        if registered.HasField("history_id"):
+            await self._history.learn(registered.history_id)
         if self.node_epoch != registered.node_epoch:
             # The node was fenced or replaced meanwhile, so the former session must not be used any
             # longer.
@@ -319,4 +326,5 @@ class NodeSessionClient:
             ],
             session_timeout_ms=self._config.session_timeout_ms,
             metadata_versions=own_report(self._config.metadata_version_max),
+            history_id=self._history.history_id,
         )

@@ -19,6 +19,7 @@ from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.session.controller_client import ControllerClient
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_follower import ImageFollower
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.leader_moves import await_leader_moves
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.cluster.session.node_session import NodeSessionClient
@@ -49,6 +50,7 @@ class ClusterView:
         dial: Dial = dial_plaintext,
         stored_voters: Membership | None = None,
         store_voters: Callable[[Membership], None] = lambda _: None,
+        history: KnownHistory | None = None,
     ) -> None:
         """Build the view without starting it. Without ``registration``, the view follows the image
         but has no session, which suits nodes that have only the metadata role. Raises ValueError
@@ -64,7 +66,10 @@ class ClusterView:
         self.retention = NodeRetention(identity.node_id, config.retention)
         self._followed.subscribe(self.retention.image_changed)
         self._followed.subscribe(clock.image_changed)
-        self._follower = ImageFollower(self._followed, self._channels, identity, config, random)
+        history = history or KnownHistory()
+        self._follower = ImageFollower(
+            self._followed, self._channels, identity, history, config, random
+        )
         self._client = ControllerClient(
             self._channels, config, clock, random, self._follower.learn_voters_from
         )
@@ -82,6 +87,7 @@ class ClusterView:
                 random,
                 self._follower.switch_to,
                 self.retention,
+                history,
             )
         # When this node was first asked to stop, monotonic milliseconds.
         self._asked_to_stop_ms: int | None = None

@@ -165,6 +165,7 @@ def test_every_rule_of_the_filter_has_a_case():
         RaftRule.ONE_CHANGE_AT_A_TIME,  # of the core
         RaftRule.OWN_TERM_BEFORE_CHANGE,  # of the core
         RaftRule.OWN_TERM_BEFORE_LEARNERS,  # of the core
+        RaftRule.OWN_HISTORY_ONLY,  # of the core
     }
     assert covered | elsewhere == ALL_RULES
 

@@ -20,6 +20,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_follower import ImageFollower
+from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.runtime.system.production import SystemClock
@@ -50,6 +51,7 @@ async def following(
         followed,
         channels,
         identity(50, servers[0].port, {"broker"}, b"i" * 16),
+        KnownHistory(),
         ClusterConfig(reconnect_ms_min=5, image_age_ms_max=LIMIT_MS),
         random.Random(1),
         fail_stop,

@@ -1,0 +1,223 @@
+"""Voters with empty folders: at the first installation, as late voters, and after a lost disk."""
+
+from collections import Counter
+
+import pytest
+
+from millstream_raft.joining.disk_recovery import RecoveryPoint
+from millstream_raft.network.raft_codec import encode
+from millstream_raft.raft_messages import AppendEntries, LogEntry, RaftEnvelope, RaftPosition
+from millstream_raft.storage.directory import format_late_voter, format_non_voting, is_blank
+from tests.fakes.crash_files import Crash, CrashFiles
+from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped, blank_folder
+from tests.fakes.raft_layer import empty_voter_schedule
+from tests.fakes.raft_schedule import play_out
+
+A, B, C = 1, 2, 3
+
+
+@pytest.mark.parametrize("count", [3, 5])
+def test_late_voters_join_and_lost_disks_do_not_pass_for_them(count):
+    happened = Counter()
+    for seed in range(1, 13):
+        happened += play_out(empty_voter_schedule(seed, count)).happened
+    assert min(happened["admitted"], happened["refused"], happened["replaced"]) > 0
+
+
+def blank(cluster: Cluster, node_id: int) -> LayeredNode:
+    return LayeredNode(cluster, node_id, blank_folder(node_id, cluster.ids))
+
+
+def restart(cluster: Cluster, node_id: int, *, is_empty: bool = False) -> None:
+    cluster.network.remove(node_id)
+    files = blank_folder(node_id, cluster.ids) if is_empty else cluster[node_id].files.after_kill()
+    cluster.nodes[node_id] = LayeredNode(cluster, node_id, files)
+
+
+def installed(*running: int) -> Cluster:
+    """Return a new cluster in which A has committed "first" with the other running voters."""
+    cluster = Cluster(blank)
+    for missing in set(cluster.ids) - set(running):
+        cluster.network.remove(missing)
+    cluster[A].campaign()
+    cluster.step(running)
+    cluster[A].put("first")
+    cluster.step(running)
+    assert cluster.acknowledged() == ["first"]
+    return cluster
+
+
+def let_each_stand(cluster: Cluster, *running: int) -> None:
+    for node_id in running * 2:
+        cluster[node_id].campaign()
+        cluster.step(running)
+
+
+def test_a_first_installation_gives_all_voters_one_random_history():
+    cluster = installed(A, B, C)
+    (history_id,) = {cluster[node].core.history_id for node in cluster.ids}
+    assert history_id > 0
+
+
+def test_a_first_installation_survives_a_crash_of_its_first_leader_while_a_voter_is_missing():
+    cluster = Cluster(blank)
+    cluster.network.remove(C)
+    cluster[A].campaign()
+    cluster.network.deliver(A, B)
+    cluster.network.deliver(B, A)
+    assert (cluster[A].last_index, cluster[B].last_index) == (2, 1)
+    restart(cluster, A)
+    restart(cluster, B)
+    let_each_stand(cluster, B, A)
+    assert cluster[A].core.history_id == cluster[B].core.history_id is not None
+
+
+def test_a_leader_whose_first_entry_was_never_committed_joins_the_history_of_the_others():
+    cluster = Cluster(blank)
+    cluster[A].campaign()
+    cluster.network.deliver(A, B)
+    cluster.network.deliver(B, A)
+    cluster.network.remove(A)
+    let_each_stand(cluster, C, B)
+    cluster[B].put("first")
+    restart(cluster, A)
+    cluster.step()
+    assert cluster[A].core.awaits_admission
+    cluster[A].core.admit(RecoveryPoint(B, cluster[B].term, cluster[B].last_index))
+    cluster.step()
+    assert (cluster[A].log, cluster[A].core.non_voting_until) == (["first"], 0)
+
+
+def test_an_empty_voter_does_not_elect_an_outdated_voter_that_has_never_heard_from_it():
+    cluster = installed(A, B, C)
+    cluster.network.remove(B)
+    cluster[A].put("second")
+    cluster.step([A, C])
+    cluster.network.remove(A)
+    restart(cluster, B)
+    restart(cluster, C, is_empty=True)
+    assert C in cluster[B].core.unseen
+    let_each_stand(cluster, C, B)
+    assert not any(cluster[node].leads for node in (B, C))
+    assert cluster[C].core.awaits_admission
+
+    restart(cluster, A)
+    let_each_stand(cluster, B, A)
+    assert cluster[A].log == cluster[B].log == ["first", "second"]
+    assert cluster[C].last_index == 1
+
+
+@pytest.mark.parametrize("last_index", [1, 2], ids=["only voted", "has the first entry"])
+def test_an_empty_voter_does_not_continue_a_history_with_a_voter_that_saw_only_its_start(
+    last_index,
+):
+    cluster = Cluster(blank)
+    cluster[A].campaign()
+    while cluster[B].term == 0 or cluster[B].last_index < last_index:
+        cluster.network.deliver_all()
+    cluster.network.remove(B)
+    cluster.step([A, C])
+    cluster.network.remove(A)
+    restart(cluster, B)
+    restart(cluster, C, is_empty=True)
+    let_each_stand(cluster, B, C)
+    assert cluster[A].core.history_id not in (None, cluster[B].core.history_id)
+
+
+def test_a_voter_that_meets_the_history_of_two_empty_voters_stops_and_keeps_its_log():
+    cluster = installed(A, B, C)
+    cluster.network.remove(A)
+    restart(cluster, B, is_empty=True)
+    restart(cluster, C, is_empty=True)
+    let_each_stand(cluster, B, C)
+    before = cluster[A].entries()
+    restart(cluster, A)
+    with pytest.raises(NodeStopped, match=r"node 1 belongs to history .* Nothing was deleted"):
+        cluster.step()
+    restart(cluster, A)
+    assert cluster[A].entries() == before
+
+
+def test_two_empty_voters_begin_no_history_if_they_reach_a_voter_that_has_one():
+    cluster = installed(A, B, C)
+    restart(cluster, A)
+    restart(cluster, B, is_empty=True)
+    restart(cluster, C, is_empty=True)
+    let_each_stand(cluster, B, C)
+    assert [cluster[node].core.history_id for node in (B, C)] == [None, None]
+
+
+def test_an_empty_voter_follows_a_leader_of_an_earlier_release():
+    cluster = Cluster(blank)
+    append = AppendEntries(1, 2, RaftPosition(1, 0), (LogEntry(b"", 2, 1),))
+    cluster[B].receive(A, encode(RaftEnvelope(1, append)).SerializeToString())
+    cluster[B].tick()
+    assert (cluster[B].last_index, cluster[B].core.history_id) == (2, 0)
+
+
+def waiting_with_a_log() -> tuple[Cluster, RecoveryPoint]:
+    """Return a cluster in which A awaits its admission, with an entry of another history."""
+    cluster = Cluster(blank)
+    cluster[A].campaign()
+    cluster.network.deliver(A, B)
+    cluster.network.deliver(B, A)
+    cluster[A].core.close()  # This records the length of its log.
+    cluster.network.remove(A)
+    let_each_stand(cluster, C, B)
+    restart(cluster, A)
+    cluster.step()
+    return cluster, RecoveryPoint(B, cluster[B].term, cluster[B].last_index)
+
+
+@pytest.mark.parametrize("way", ["admission", "replacement"])
+def test_after_a_crash_while_it_is_let_in_a_voter_is_blank_or_empty_and_non_voting(way):
+    for operations in range(100):
+        cluster, point = waiting_with_a_log()
+        files = cluster[A].files
+        files.crash_at = len(files.operations) + operations
+        try:
+            if way == "admission":
+                cluster[A].core.admit(point)
+            else:
+                format_non_voting("/raft", "sim", A, cluster.ids, files, point)
+        except Crash:
+            voter = LayeredNode(cluster, A, files.after_power_loss())
+            is_let_in = (voter.last_index, voter.core.non_voting_until) == (1, point.index)
+            assert is_let_in != is_blank("/raft", voter.files)
+        else:
+            break
+    assert 5 < operations < 99
+
+
+def test_a_message_is_noted_before_it_counts():
+    cluster = Cluster(LayeredNode)
+    cluster.network.remove(C)
+    cluster[A].campaign()
+    cluster.step([A, B])
+    assert cluster[A].leads
+    assert cluster[A].core.unseen == {C}
+    assert LayeredNode(cluster, B, cluster[B].files.after_power_loss()).core.unseen == {C}
+
+
+def test_a_late_voter_votes_once_it_holds_what_was_there():
+    cluster = Cluster(LayeredNode)
+    cluster.network.remove(C)
+    cluster[A].campaign()
+    cluster.step([A, B])
+    cluster[A].put("first")
+    cluster.step([A, B])
+    files = CrashFiles()
+    point = RecoveryPoint(A, cluster[A].term, cluster[A].last_index)
+    format_late_voter("/raft", "sim", C, cluster.ids, files, point)
+    cluster.nodes[C] = LayeredNode(cluster, C, files)
+    cluster[C].campaign()
+    assert not cluster[C].leads
+    for other in (A, B):
+        cluster[other].connected(C)
+    cluster.step()
+    assert cluster[C].core.non_voting_until == 0
+    assert cluster[C].log == ["first"]
+    cluster.network.remove(A)
+    cluster[B].campaign()
+    cluster.step([B, C])
+    assert cluster[B].leads
