@@ -350,7 +350,7 @@ class ReplicatedPartition(_message.Message):
     """
     compaction_horizon: _builtins.int
     """The leader's compaction horizon: its log may lack the tombstones and transaction markers below this offset. Sent with records,
-    sealed segments and high watermarks. A follower that may need one of them must replace its log.
+    sealed segments and high watermarks. A follower that may need one of them must replace its log. Zero for an eligible follower.
     """
     loss_epoch: _builtins.int
     """Leader epoch of the latest election that may have lost committed records of this compacted partition. Sent alone, in response to a

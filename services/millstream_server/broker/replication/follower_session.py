@@ -249,7 +249,8 @@ class FollowerSession:
             )
             self._tail.wake()
             return
-        cursor = self._cursors[key] = FollowerCursor(self, self._pushes, replica, position)
+        cursor = FollowerCursor(self, self._pushes, replica, position, is_complete=complete)
+        self._cursors[key] = cursor
         replica.add_follower(cursor)
         self._take_report(cursor, position, began=True)
         cursor.moved()

@@ -50,7 +50,16 @@ class CursorSession(Protocol):
 class FollowerCursor(PushedPartition):
     """Connects the transfer of one partition to the leader's replica and the follower's session."""
 
-    __slots__ = ("_copies_from", "_pushes", "begun_at", "is_new", "session", "transfer", "unread")
+    __slots__ = (
+        "_copies_from",
+        "_is_complete",
+        "_pushes",
+        "begun_at",
+        "is_new",
+        "session",
+        "transfer",
+        "unread",
+    )
 
     def __init__(
         self,
@@ -58,10 +67,14 @@ class FollowerCursor(PushedPartition):
         pushes: "SessionPushes",
         replica: Replica,
         position: pb.FollowerPosition,
+        *,
+        is_complete: bool,
     ) -> None:
+        """``is_complete`` is true if the follower is known to have every committed record."""
         super().__init__((position.topic_id, position.partition), replica)
         self.session = session
         self._pushes = pushes
+        self._is_complete = is_complete
         # True while no client reads the partition from the follower.
         self.unread = position.unread
         self.begun_at = position.begin.partition_epoch
@@ -75,6 +88,11 @@ class FollowerCursor(PushedPartition):
             position.end_offset,
             position.synced_end_offset,
         )
+
+    def _horizon(self) -> int:
+        """Return the compaction horizon to send. A complete follower has missed no deletion, even
+        if it ends below a horizon that was assumed for a corrupt checkpoint."""
+        return 0 if self._is_complete else self.replica.log.cleaner.checkpoint.horizon
 
     @property
     def has_records(self) -> bool:
@@ -136,7 +154,7 @@ class FollowerCursor(PushedPartition):
             archived,
             begins_segment=begins_segment,
             # Taken after the read, so it covers any compaction that has changed these records.
-            compaction_horizon=log.cleaner.checkpoint.horizon,
+            compaction_horizon=self._horizon(),
         )
         transfer.pushed(run.next_offset)
         self.is_new = False
@@ -162,7 +180,7 @@ class FollowerCursor(PushedPartition):
                 producers=self._producers() if self.is_new else b"",
                 archived_end_offset=archived_end(self._pushes.context, self.replica),
                 sealed_end_offset=segment.name.end_offset,
-                compaction_horizon=log.cleaner.checkpoint.horizon,
+                compaction_horizon=self._horizon(),
             )
             self.session.offer_segment(self, sealed_entry(self.key, transfer, offer))
         return True
@@ -170,9 +188,12 @@ class FollowerCursor(PushedPartition):
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
         producers = self._producers() if self.is_new and self.transfer.next_offset else b""
-        horizon = self.replica.log.cleaner.checkpoint.horizon
         return progress_entry(
-            self.key, self.transfer, *self.take_progress(), producers, compaction_horizon=horizon
+            self.key,
+            self.transfer,
+            *self.take_progress(),
+            producers,
+            compaction_horizon=self._horizon(),
         )
 
     def _producers(self) -> bytes:

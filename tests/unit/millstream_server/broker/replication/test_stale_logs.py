@@ -1,5 +1,6 @@
 """A replica that has missed a deletion replaces its log (invariant 64, missed deletions)."""
 
+import asyncio
 from pathlib import Path
 from threading import Event
 
@@ -95,6 +96,30 @@ async def test_a_follower_that_was_only_down_keeps_its_log_and_gets_the_tombston
     follower = await start_broker(2)
     await until_in_sync(metadata, "users")
     assert keyed(follower, "users") == [(b"ann", b"1"), (b"ann", None)]
+    assert set_aside(follower, "users") == []
+
+
+@pytest.mark.parametrize("sets", [{"isr": (1, 2)}, {"isr": (1,), "elr": (2,)}], ids=["ISR", "ELR"])
+async def test_an_eligible_follower_continues_below_the_horizon_of_a_corrupt_checkpoint(
+    start_broker, metadata, sets
+):
+    leader, follower = await start_broker(1, config=COMPACTING), await start_broker(2)
+    metadata.create_topic("users", [1], COMPACTED, replicas=[(1, 2)])
+    await leader.until_leading("users")
+    await write(leader, "users", (b"ann", b"1"))
+    log = leader.replica("users").log
+    await until(lambda: log.cleaner.checkpoint.end_offset > 0)
+    await follower.stop()
+    metadata.change_partition("users", 0, isr=(1,))
+    await write(leader, "users", (b"bob", b"1"))  # These records stand for an uncommitted tail.
+    await leader.stop()
+    await asyncio.to_thread(Path(log.path, "compacted").write_bytes, b"corrupt")
+
+    metadata.change_partition("users", 0, leader_id=1, leader_epoch=5, min_isr=2, **sets)
+    await start_broker(1)
+    follower = await start_broker(2)
+    await until(lambda: follower.app.replicas.by_key)
+    await until(lambda: keyed(follower, "users") == [(b"ann", b"1"), (b"bob", b"1")])
     assert set_aside(follower, "users") == []
 
 
