@@ -22,10 +22,10 @@ def describe_other_history(
     """Explain to an operator why a node must not work with a metadata node of another history."""
     return (
         f"node {node_id} belongs to history {history_id:x} of the cluster's metadata, but metadata "
-        f"node {other_id} belongs to history {other_history_id:x}. Most metadata nodes have "
-        "started with empty folders, and have begun a new cluster with the same id. Nothing was "
-        "deleted. Stop all nodes, and mount the missing disks. If these are lost, restore the "
-        "cluster into empty folders (docs/operating/troubleshooting.md)"
+        f"node {other_id} belongs to history {other_history_id:x}. This happens after most "
+        "metadata nodes have started with empty folders, and have begun a new cluster with the "
+        "same id. Nothing was deleted. Find out which nodes have the data before you empty any "
+        "folder (docs/operating/troubleshooting.md)"
     )
 
 

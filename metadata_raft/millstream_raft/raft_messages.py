@@ -122,6 +122,8 @@ class History(Struct, frozen=True):
     #: None if the log is empty, unless the sender is a candidate, which proposes an id.
     history_id: int | None
     is_established: bool
+    #: True if a voter of a release up to 0.6.0 has taken part in it.
+    had_old_voters: bool = False
 
 
 class RaftEnvelope(Struct, frozen=True):

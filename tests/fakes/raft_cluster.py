@@ -48,13 +48,12 @@ def stop_node(reason: str) -> Any:
 
 def format_established(path: str, cluster_id: str, node_id: int, voter_ids, files) -> None:
     """Like ``format_node``, for a voter that needs no admission if it misses the first election."""
-    establish(path, files)
     format_node(path, cluster_id, node_id, voter_ids, files)
+    establish(path, files)
 
 
 def establish(path: str, files) -> None:
     """Put a folder into the history that all such folders share."""
-    files.make_directory(path, private=True)
     HistoryFile(path, files, stop_node).establish(_HISTORY_ID)
 
 

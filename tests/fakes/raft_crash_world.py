@@ -13,14 +13,14 @@ from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
 from millstream_raft.joining.new_member import CannotJoin, joining_point
 from millstream_raft.raft_messages import RaftEnvelope, RequestVote, VoteGranted
-from millstream_raft.storage.directory import format_non_voting, is_formatted
+from millstream_raft.storage.directory import format_node, format_non_voting, is_formatted
 from tests.fakes.crash_files import Crash
 from tests.fakes.raft_cluster import (
     SCENARIO_RULES,
     Cluster,
     LayeredNode,
     NodeStopped,
-    format_established,
+    establish,
 )
 from tests.fakes.raft_membership import add, move, promote, remove, report_from
 from tests.fakes.raft_membership_oracle import Members, members_of, memberships_in
@@ -324,6 +324,8 @@ class CrashWorld:
             try:
                 if not is_formatted("/raft", files):
                     self._format(node, files)
+                if node not in self.watch.joined_at:
+                    establish("/raft", files)
                 made = CrashNode(cluster, node, files, self.watch)
             except Crash:
                 files = self._next_life(node, files, self.loss)
@@ -337,7 +339,7 @@ class CrashWorld:
     def _format(self, node: int, files: TracedFiles) -> None:
         point = self.watch.joined_at.get(node)
         if point is None:
-            format_established("/raft", "sim", node, VOTERS, files)
+            format_node("/raft", "sim", node, VOTERS, files)
         else:
             format_non_voting("/raft", "sim", node, VOTERS, files, point)
 

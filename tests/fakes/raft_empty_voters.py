@@ -15,7 +15,7 @@ from typing import Any
 
 from millstream_raft.joining.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
 from millstream_raft.joining.late_voter import KnownVoter, admission
-from millstream_raft.storage.directory import format_late_voter, format_non_voting, is_blank
+from millstream_raft.storage.directory import format_late_voter, format_non_voting, is_replaceable
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import NodeStopped, blank_folder
 from tests.fakes.raft_disk_loss import Bystander, report_of
@@ -153,7 +153,7 @@ class EmptyVoterSchedule(Schedule):
             return
         if node in self._unformatted:
             self.disks[node] = CrashFiles()
-        elif not is_blank("/raft", self.disks[node]):
+        elif not is_replaceable("/raft", self.disks[node]):
             raise Violation("a refused voter is not blank")
         format_non_voting("/raft", "sim", node, self.cluster.ids, self.disks[node], point)
         self.happened["replaced"] += 1

@@ -25,11 +25,11 @@ def member_node(
     been formatted for joining before the first election."""
     if files is None:
         files = CrashFiles()
-        establish("/raft", files)
         if node_id in voters:
             format_node("/raft", "sim", node_id, voters, files)
         else:
             format_non_voting("/raft", "sim", node_id, voters, files, RecoveryPoint(0, 0, 1))
+        establish("/raft", files)
     return LayeredNode(cluster, node_id, files, **options)
 
 

@@ -205,8 +205,13 @@ class RaftCore:
         if self.awaits_admission:
             return False
         other = envelope.history if RaftRule.OWN_HISTORY_ONLY in self._rules else None
-        is_admitted = self._non_voting.until > 0
-        meeting = self._history.meet(sender, other, envelope.message, is_admitted=is_admitted)
+        meeting = self._history.meet(
+            sender,
+            other,
+            envelope.message,
+            is_admitted=self._non_voting.until > 0,
+            has_leader=self.leads or self._hears_leader(),
+        )
         match meeting:
             case Meeting.NOTIFY:
                 self._send_message(sender, TermNotice())
@@ -413,6 +418,11 @@ class RaftCore:
         return self._history.established_id
 
     @property
+    def strangers(self) -> Mapping[int, int]:
+        """The other history of each voter that has sent this node a message from one."""
+        return self._history.strangers
+
+    @property
     def unseen(self) -> frozenset[int]:
         """Other voters that have never sent this node a message since its folder was formatted."""
         return self._votes.unseen
@@ -555,13 +565,16 @@ class RaftCore:
         for added in self._members.follow(self.membership, self._journal.last_index, self._clock):
             self._last_contact_ms[added] = self._clock.monotonic_ms()
 
+    def _hears_leader(self) -> bool:
+        seen_ms, timeout_ms = self._leader_seen_ms, self._config.election_timeout_min_ms
+        return seen_ms is not None and self._clock.monotonic_ms() - seen_ms < timeout_ms
+
     def _view(self, sender: int) -> NodeView:
-        seen_ms, last = self._leader_seen_ms, self._journal.entries[-1]
+        last = self._journal.entries[-1]
         return NodeView(
             term=self.term,
             is_leader=self.leads and self._left_term != self.term,
-            leader_active=seen_ms is not None
-            and self._clock.monotonic_ms() - seen_ms < self._config.election_timeout_min_ms,
+            leader_active=self._hears_leader(),
             last_applied=self.applied_index,
             next_index=self._members.next_index(sender),
             from_member=sender in self.membership.members,

@@ -75,8 +75,8 @@ def admission(
     missing = sorted(seen_voters(others, reports) - reports.keys())
     if missing:
         raise NotRecoverable(
-            f"metadata node {', '.join(map(str, missing))} does not respond, but must confirm "
-            f"that node {node_id} never took part in this cluster"
+            f"metadata node {', '.join(map(str, missing))} does not respond or is empty, but must "
+            f"confirm that node {node_id} never took part in this cluster"
         )
     check_cluster(cluster_id, reports)
     leader_id, term = common_leader(reports)

@@ -40,6 +40,7 @@ def encode(envelope: RaftEnvelope) -> wire.RaftMessage:
     if (history := envelope.history) is not None:
         out.history.SetInParent()
         out.history.is_established = history.is_established
+        out.history.had_old_voters = history.had_old_voters
         if history.history_id is not None:
             out.history.history_id = history.history_id
     match envelope.message:
@@ -106,7 +107,7 @@ def _encode_install(message: InstallSnapshot, out: wire.InstallSnapshot) -> None
 
 def _decode_history(history: wire.RaftHistory) -> History:
     if history.HasField("history_id"):
-        return History(history.history_id, history.is_established)
+        return History(history.history_id, history.is_established, history.had_old_voters)
     if history.is_established:
         raise MalformedMessage("an established history has no id")
     return History(None, is_established=False)

@@ -30,7 +30,12 @@ from millstream_raft.consensus import (
     OutcomeUnknown,
     StateMachine,
 )
-from millstream_raft.directory_errors import REPLACE_DISK, ForeignDirectory, RaftDirectoryError
+from millstream_raft.directory_errors import (
+    REPLACE_DISK,
+    ForeignDirectory,
+    RaftDirectoryError,
+    describe_other_history,
+)
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import Clock, FailStop, Files, Random
 from millstream_raft.joining.disk_recovery import RecoveryPoint
@@ -470,6 +475,9 @@ class PySyncObjConsensus:
                 non_voting_until=status.non_voting_until,
                 commit_index=status.commit_index,
             )
+        for peer, history_id in status.strangers.items() - self.status().strangers.items():
+            problem = describe_other_history(self._node_id, status.history_id, peer, history_id)
+            _log.error("ignoring a metadata node of another history", problem=problem)
         self._status = status
 
     def _call_on_loop(self, function: object, *args: object) -> None:

@@ -14,13 +14,16 @@ anything. Every other history must admit it first; see ``late_voter``.
 
 An empty voter thus never helps a voter with a log, however outdated that is, and whether or not the
 two have ever exchanged a message. A majority of empty voters does begin a second history, because
-it looks like a first installation. A node that meets another established history stops.
+it looks like a first installation. A node stops when it meets another history that has a leader.
 
 Releases up to 0.6.0 name no history, and their messages are always accepted. A history that they
-began has the id 0.
+began has the id 0. So has the log of such a voter in a newer history, once a snapshot has replaced
+entry 2. After its upgrade, that voter takes the id of a history that is known to have had old
+voters. A history of empty voters never had any, so it cannot take over an upgraded cluster.
 """
 
 import enum
+from collections.abc import Mapping
 
 from millstream_raft.interfaces import Random
 from millstream_raft.raft_messages import (
@@ -29,6 +32,7 @@ from millstream_raft.raft_messages import (
     History,
     Message,
     RequestVote,
+    TermNotice,
     is_unused,
 )
 from millstream_raft.storage.history_file import HistoryFile
@@ -47,11 +51,11 @@ class Meeting(enum.Enum):
 
     ACCEPT = enum.auto()
     IGNORE = enum.auto()
-    #: Ignore the message, and show the blank sender that a history exists.
+    #: Ignore the message, and respond with this node's history.
     NOTIFY = enum.auto()
     #: Take no part in the quorum until the other voters have admitted this node.
     AWAIT_ADMISSION = enum.auto()
-    #: Stop the node, because the sender belongs to another established history.
+    #: Stop the node, because the sender belongs to another history, which has a leader.
     STOP = enum.auto()
 
 
@@ -64,6 +68,8 @@ class OwnHistory:
         self._random = random
         # The term of this node's latest candidacy with an empty log, and the id that it proposed.
         self._proposal = (0, _UNNAMED)
+        #: The other history of each voter that has sent a message from one.
+        self.strangers: Mapping[int, int] = {}
         if not is_unused(self._entries):
             self.note_committed(FOUNDING_INDEX)  # An earlier release has written the log.
 
@@ -85,23 +91,44 @@ class OwnHistory:
     def sent_with(self, message: Message, term: int) -> History:
         """Return the history that accompanies a message of this node."""
         if self.established_id is not None:
-            return History(self.established_id, is_established=True)
+            return History(self.established_id, True, self._file.had_old_voters)
         if _proposes_history(message):
             return History(self._proposed_id(term), is_established=False)
         return History(self._logged_id(), is_established=False)
 
     def meet(
-        self, sender: int, other: History | None, message: Message, *, is_admitted: bool
+        self,
+        sender: int,
+        other: History | None,
+        message: Message,
+        *,
+        is_admitted: bool,
+        has_leader: bool,
     ) -> Meeting:
         """Decide on a message, after storing what it shows about the history. ``is_admitted`` is
         true if the other voters have let this node join with an empty log."""
         own_id = self.established_id
+        if own_id is None:
+            return self._meet_while_blank(sender, other, message, is_admitted=is_admitted)
+        if other is not None and not other.is_established:
+            return Meeting.NOTIFY
+        if other is None or (other.had_old_voters and other.history_id == own_id):
+            if own_id != _UNNAMED and not self._file.had_old_voters:
+                self._file.establish(own_id, had_old_voters=True)
+        elif other.had_old_voters and other.history_id and own_id == _UNNAMED:
+            self._file.establish(other.history_id, had_old_voters=True)
+        elif other.history_id == _UNNAMED and self._file.had_old_voters:
+            return Meeting.NOTIFY
+        elif other.history_id != own_id:
+            self.strangers = {**self.strangers, sender: other.history_id or _UNNAMED}
+            return _meet_other_history(message, has_leader=has_leader)
+        return Meeting.ACCEPT
+
+    def _meet_while_blank(
+        self, sender: int, other: History | None, message: Message, *, is_admitted: bool
+    ) -> Meeting:
         if other is None:
             return Meeting.ACCEPT
-        if own_id is not None:
-            if not other.is_established:
-                return Meeting.NOTIFY
-            return Meeting.ACCEPT if other.history_id == own_id else Meeting.STOP
         if other.history_id is None:  # A response of an empty voter, which has checked this node.
             return Meeting.IGNORE if is_admitted else Meeting.ACCEPT
         if other.is_established:
@@ -134,6 +161,14 @@ class OwnHistory:
         if self._proposal[0] != term:
             self._proposal = (term, 1 + int(self._random.random() * _IDS))
         return self._proposal[1]
+
+
+def _meet_other_history(message: Message, *, has_leader: bool) -> Meeting:
+    """Only the history with a leader continues, so that a stray voter cannot stop a majority. Every
+    message except a vote request is from a leader, or from a voter that has one."""
+    if has_leader:
+        return Meeting.IGNORE if isinstance(message, TermNotice) else Meeting.NOTIFY
+    return Meeting.IGNORE if isinstance(message, RequestVote) else Meeting.STOP
 
 
 def _proposes_history(message: Message) -> bool:

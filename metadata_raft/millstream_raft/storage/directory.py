@@ -113,7 +113,7 @@ def format_non_voting(
     acknowledged. The folder may exist if it is blank, and is durable on return. Raises
     AlreadyFormatted, ValueError or OSError."""
     identity = RaftIdentity(cluster_id, node_id, frozenset(voters), point.membership)
-    if is_formatted(path, files) and is_blank(path, files):
+    if is_formatted(path, files) and is_replaceable(path, files):
         # The folder stays blank until its log is empty. Its vote file has the log's former length.
         _write_files(path, identity, VoteState(unseen=_others(identity)), files)
         _write_files(path, identity, _non_voting(point), files)
@@ -155,9 +155,9 @@ def is_formatted(path: str, files: Files) -> bool:
     return files.exists(os.path.join(path, FILE_NAME))
 
 
-def is_blank(path: str, files: Files) -> bool:
-    """True if a formatted folder belongs to no history, and has not been admitted to one. Such a
-    folder has nothing to lose. May raise OSError."""
+def is_replaceable(path: str, files: Files) -> bool:
+    """True if a formatted folder is blank, and has not been admitted to a history. Such a folder
+    has nothing to lose. May raise OSError."""
     log, votes = (os.path.join(path, name) for name in (journal.FILE_NAME, vote.FILE_NAME))
     try:
         return (
@@ -215,6 +215,8 @@ def _refuse_used_folder(path: str, files: Files) -> None:
         raise AlreadyFormatted(f"{path} is already formatted")
     if files.exists(os.path.join(path, snapshot_file.FILE_NAME)):
         raise AlreadyFormatted(f"{path} has a snapshot, but its identity file is missing")
+    if files.exists(os.path.join(path, history_file.FILE_NAME)):
+        raise AlreadyFormatted(f"{path} has a history file, but its identity file is missing")
     log = os.path.join(path, journal.FILE_NAME)
     if files.exists(log) and read_from_disk(files, log) != encode_file([FIRST_ENTRY]):
         raise AlreadyFormatted(f"{path} has a log, but its identity file is missing")
@@ -238,7 +240,7 @@ __all__ = [
     "format_late_voter",
     "format_node",
     "format_non_voting",
-    "is_blank",
     "is_formatted",
+    "is_replaceable",
     "read_identity",
 ]

@@ -57,9 +57,16 @@ class HistoryFile:
         """For each candidate, the history that it last proposed while this folder was empty."""
         return self._content.witnessed_ids
 
-    def establish(self, history_id: int) -> None:
-        """Bind the folder to a history for good."""
-        self._replace(storage.RaftHistoryFile(established_id=history_id))
+    @property
+    def had_old_voters(self) -> bool:
+        """True if a voter of a release up to 0.6.0 has taken part in the established history."""
+        return self._content.had_old_voters
+
+    def establish(self, history_id: int, *, had_old_voters: bool = False) -> None:
+        """Bind the folder to a history."""
+        content = storage.RaftHistoryFile(established_id=history_id, had_old_voters=had_old_voters)
+        if content != self._content:
+            self._replace(content)
 
     def witness(self, candidate_id: int, history_id: int) -> None:
         """Store that a candidate has proposed to begin a history."""

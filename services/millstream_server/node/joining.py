@@ -78,7 +78,7 @@ async def join_late(
 async def keep_asking_for_admission(
     consensus: Consensus, identity: FolderIdentity, dial: Dial, fail_stop: FailStop
 ) -> None:
-    """Ask for the admission of a running node whenever it awaits that, until it belongs to a
+    """Ask for the admission of a running node if it comes to await that, before it belongs to a
     history. A node that may have lost its disk is stopped."""
     logged = ""
     while (status := consensus.status()).history_id is None and not status.non_voting_until:
@@ -97,6 +97,7 @@ async def keep_asking_for_admission(
                     )
             else:
                 consensus.admit(point.leader_id, point.term, point.index)
+                return
         await asyncio.sleep(_PAUSE_S if status.awaits_admission else _POLL_S)
 
 

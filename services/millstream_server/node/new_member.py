@@ -52,7 +52,7 @@ async def format_new_member(
                 f"the nodes in controller.quorum.voters belong to cluster {cluster_id}, not to "
                 f"cluster {expected}"
             )
-        identity = FolderIdentity(cluster_id, config.node_id)
+        identity = found or FolderIdentity(cluster_id, config.node_id)
         # First, so that this command can be repeated after a crash between the two steps.
         folder.write_identity(identity)
         format_non_voting(

@@ -8,7 +8,7 @@ nothing depends on the lost disk. Raft's ``joining/disk_recovery.py`` explains w
 import asyncio
 
 from millstream_raft.joining.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
-from millstream_raft.storage.directory import format_non_voting, is_blank, is_formatted
+from millstream_raft.storage.directory import format_non_voting, is_formatted, is_replaceable
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError, locked_for_formatting
@@ -36,9 +36,12 @@ async def replace_disk(
     with locked_for_formatting(config, files) as folder:
         cluster_id = _known_cluster_id(folder, config)
         # A plain ``format`` leaves a blank folder if it reaches no other voter.
-        if is_formatted(folder.metadata_path, files) and not is_blank(folder.metadata_path, files):
+        if is_formatted(folder.metadata_path, files) and not is_replaceable(
+            folder.metadata_path, files
+        ):
             raise AlreadyFormattedError(
-                f"{folder.metadata_path} already has data: if it is corrupt, move it away first"
+                f"{folder.metadata_path} already has data: if it is corrupt or belongs to "
+                "another history, move it away first"
             )
         identity, point = await _recovery_point(
             config, cluster_id, report_voters, commit_entry, retry_s
@@ -51,7 +54,8 @@ async def replace_disk(
             files,
             point,
         )
-        folder.write_identity(identity)
+        # A broker in the same folder keeps its history.
+        folder.write_identity(folder.read_identity() or identity)
     return identity
 
 

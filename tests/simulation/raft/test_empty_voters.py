@@ -6,8 +6,14 @@ import pytest
 
 from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.network.raft_codec import encode
-from millstream_raft.raft_messages import AppendEntries, LogEntry, RaftEnvelope, RaftPosition
-from millstream_raft.storage.directory import format_late_voter, format_non_voting, is_blank
+from millstream_raft.raft_messages import (
+    AppendEntries,
+    AppendReply,
+    LogEntry,
+    RaftEnvelope,
+    RaftPosition,
+)
+from millstream_raft.storage.directory import format_late_voter, format_non_voting, is_replaceable
 from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped, blank_folder
 from tests.fakes.raft_layer import empty_voter_schedule
@@ -138,6 +144,50 @@ def test_a_voter_that_meets_the_history_of_two_empty_voters_stops_and_keeps_its_
     assert cluster[A].entries() == before
 
 
+def without_history_file(cluster: Cluster, node_id: int) -> None:
+    """Restart a voter as if release 0.6.0 had written its folder, and had taken a snapshot."""
+    cluster[node_id].compact()
+    cluster.step()
+    assert cluster[node_id].entries()[0][0] > 2
+    files = CrashFiles()
+    for name in ("identity", "journal", "snapshot", "vote"):
+        files.change(f"/raft/{name}", cluster[node_id].files.content(f"/raft/{name}"))
+    cluster.network.remove(node_id)
+    cluster.nodes[node_id] = LayeredNode(cluster, node_id, files)
+    assert cluster[node_id].core.history_id == 0
+
+
+def with_several_entries() -> Cluster:
+    cluster = installed(A, B, C)
+    for value in ("second", "third"):
+        cluster[A].put(value)
+        cluster.step()
+    return cluster
+
+
+def test_a_stray_voter_stops_itself_and_not_the_majority():
+    cluster = with_several_entries()
+    without_history_file(cluster, C)
+    cluster[C].campaign()
+    for node in (A, B):
+        cluster.network.deliver(C, node)
+        assert cluster[node].core.strangers == {C: 0}
+    with pytest.raises(NodeStopped, match="node 3 belongs to history 0 "):
+        cluster.network.deliver(B, C)
+    assert cluster[A].leads
+
+
+def test_an_upgraded_voter_takes_the_id_of_a_history_that_had_old_voters():
+    cluster = with_several_entries()
+    old_reply = RaftEnvelope(cluster[A].term, AppendReply(2, success=True, reset=False))
+    cluster[A].receive(C, encode(old_reply).SerializeToString())
+    without_history_file(cluster, C)
+    cluster.network.remove(A)
+    let_each_stand(cluster, C, B)
+    assert cluster[C].core.history_id == cluster[A].core.history_id
+    assert any(cluster[node].is_current for node in (B, C))
+
+
 def test_two_empty_voters_begin_no_history_if_they_reach_a_voter_that_has_one():
     cluster = installed(A, B, C)
     restart(cluster, A)
@@ -183,7 +233,7 @@ def test_after_a_crash_while_it_is_let_in_a_voter_is_blank_or_empty_and_non_voti
         except Crash:
             voter = LayeredNode(cluster, A, files.after_power_loss())
             is_let_in = (voter.last_index, voter.core.non_voting_until) == (1, point.index)
-            assert is_let_in != is_blank("/raft", voter.files)
+            assert is_let_in != is_replaceable("/raft", voter.files)
         else:
             break
     assert 5 < operations < 99

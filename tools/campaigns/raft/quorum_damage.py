@@ -62,7 +62,7 @@ DAMAGES = (
     *RAFT_DAMAGES,
     *(
         Damage(file, change)
-        for file in ("metadata/identity", "node.json")
+        for file in ("metadata/identity", "metadata/history", "node.json")
         for change in (flip_bit, truncate)
     ),
 )

@@ -306,21 +306,25 @@ class RaftHistory(_message.Message):
 
     HISTORY_ID_FIELD_NUMBER: _builtins.int
     IS_ESTABLISHED_FIELD_NUMBER: _builtins.int
+    HAD_OLD_VOTERS_FIELD_NUMBER: _builtins.int
     history_id: _builtins.int
     """Its random id, or the id that a candidate with an empty log proposes. Zero: a release up to 0.6.0 began it. Unset: the sender's log
     is empty.
     """
     is_established: _builtins.bool
     """True if the sender knows that the first entry of this history is committed."""
+    had_old_voters: _builtins.bool
+    """True if a voter of a release up to 0.6.0 has taken part in this history, and may therefore have forgotten its id."""
     def __init__(
         self,
         *,
         history_id: _builtins.int | None = ...,
         is_established: _builtins.bool = ...,
+        had_old_voters: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "history_id", b"history_id", "is_established", b"is_established"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history_id", b"_history_id", "had_old_voters", b"had_old_voters", "history_id", b"history_id", "is_established", b"is_established"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__history_id: _TypeAlias = _typing.Literal["history_id"]  # noqa: Y015
     _WhichOneofArgType__history_id: _TypeAlias = _typing.Literal["_history_id", b"_history_id"]  # noqa: Y015

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream_protocol.v1 import raft_pb2 as millstream__server_dot_v1_dot_raft__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'millstream_server/v1/raft_storage.proto\x12\x14millstream_server.v1\x1a\x1fmillstream_server/v1/raft.proto\"\x84\x01\n\x10RaftIdentityFile\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\r\x12\x11\n\tvoter_ids\x18\x03 \x03(\r\x12\x38\n\nmembership\x18\x04 \x01(\x0b\x32$.millstream_server.v1.RaftMembership\"\xaa\x01\n\x0cRaftVoteFile\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x19\n\x11voted_for_node_id\x18\x02 \x01(\r\x12\x1a\n\x12silent_until_index\x18\x03 \x01(\x04\x12;\n\x0cjournal_mark\x18\x04 \x01(\x0b\x32%.millstream_server.v1.RaftJournalMark\x12\x18\n\x10unheard_node_ids\x18\x05 \x03(\r\"\xc6\x01\n\x0fRaftHistoryFile\x12\x1b\n\x0e\x65stablished_id\x18\x01 \x01(\x06H\x00\x88\x01\x01\x12N\n\rwitnessed_ids\x18\x02 \x03(\x0b\x32\x37.millstream_server.v1.RaftHistoryFile.WitnessedIdsEntry\x1a\x33\n\x11WitnessedIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x06:\x02\x38\x01\x42\x11\n\x0f_established_id\"Q\n\x0fRaftJournalMark\x12\x13\n\x0b\x66irst_index\x18\x01 \x01(\x04\x12\x13\n\x0bwhole_bytes\x18\x02 \x01(\x04\x12\x14\n\x0csynced_bytes\x18\x03 \x01(\x04\"\xbd\x01\n\x10RaftSnapshotFile\x12-\n\x04last\x18\x01 \x01(\x0b\x32\x1f.millstream_server.v1.RaftEntry\x12\x31\n\x08previous\x18\x02 \x01(\x0b\x32\x1f.millstream_server.v1.RaftEntry\x12\r\n\x05state\x18\x03 \x01(\x0c\x12\x38\n\nmembership\x18\x04 \x01(\x0b\x32$.millstream_server.v1.RaftMembership\"!\n\x0eRaftEntryBatch\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'millstream_server/v1/raft_storage.proto\x12\x14millstream_server.v1\x1a\x1fmillstream_server/v1/raft.proto\"\x84\x01\n\x10RaftIdentityFile\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\r\x12\x11\n\tvoter_ids\x18\x03 \x03(\r\x12\x38\n\nmembership\x18\x04 \x01(\x0b\x32$.millstream_server.v1.RaftMembership\"\xaa\x01\n\x0cRaftVoteFile\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x19\n\x11voted_for_node_id\x18\x02 \x01(\r\x12\x1a\n\x12silent_until_index\x18\x03 \x01(\x04\x12;\n\x0cjournal_mark\x18\x04 \x01(\x0b\x32%.millstream_server.v1.RaftJournalMark\x12\x18\n\x10unheard_node_ids\x18\x05 \x03(\r\"\xde\x01\n\x0fRaftHistoryFile\x12\x1b\n\x0e\x65stablished_id\x18\x01 \x01(\x06H\x00\x88\x01\x01\x12N\n\rwitnessed_ids\x18\x02 \x03(\x0b\x32\x37.millstream_server.v1.RaftHistoryFile.WitnessedIdsEntry\x12\x16\n\x0ehad_old_voters\x18\x03 \x01(\x08\x1a\x33\n\x11WitnessedIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x06:\x02\x38\x01\x42\x11\n\x0f_established_id\"Q\n\x0fRaftJournalMark\x12\x13\n\x0b\x66irst_index\x18\x01 \x01(\x04\x12\x13\n\x0bwhole_bytes\x18\x02 \x01(\x04\x12\x14\n\x0csynced_bytes\x18\x03 \x01(\x04\"\xbd\x01\n\x10RaftSnapshotFile\x12-\n\x04last\x18\x01 \x01(\x0b\x32\x1f.millstream_server.v1.RaftEntry\x12\x31\n\x08previous\x18\x02 \x01(\x0b\x32\x1f.millstream_server.v1.RaftEntry\x12\r\n\x05state\x18\x03 \x01(\x0c\x12\x38\n\nmembership\x18\x04 \x01(\x0b\x32$.millstream_server.v1.RaftMembership\"!\n\x0eRaftEntryBatch\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,13 +39,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RAFTVOTEFILE']._serialized_start=234
   _globals['_RAFTVOTEFILE']._serialized_end=404
   _globals['_RAFTHISTORYFILE']._serialized_start=407
-  _globals['_RAFTHISTORYFILE']._serialized_end=605
-  _globals['_RAFTHISTORYFILE_WITNESSEDIDSENTRY']._serialized_start=535
-  _globals['_RAFTHISTORYFILE_WITNESSEDIDSENTRY']._serialized_end=586
-  _globals['_RAFTJOURNALMARK']._serialized_start=607
-  _globals['_RAFTJOURNALMARK']._serialized_end=688
-  _globals['_RAFTSNAPSHOTFILE']._serialized_start=691
-  _globals['_RAFTSNAPSHOTFILE']._serialized_end=880
-  _globals['_RAFTENTRYBATCH']._serialized_start=882
-  _globals['_RAFTENTRYBATCH']._serialized_end=915
+  _globals['_RAFTHISTORYFILE']._serialized_end=629
+  _globals['_RAFTHISTORYFILE_WITNESSEDIDSENTRY']._serialized_start=559
+  _globals['_RAFTHISTORYFILE_WITNESSEDIDSENTRY']._serialized_end=610
+  _globals['_RAFTJOURNALMARK']._serialized_start=631
+  _globals['_RAFTJOURNALMARK']._serialized_end=712
+  _globals['_RAFTSNAPSHOTFILE']._serialized_start=715
+  _globals['_RAFTSNAPSHOTFILE']._serialized_end=904
+  _globals['_RAFTENTRYBATCH']._serialized_start=906
+  _globals['_RAFTENTRYBATCH']._serialized_end=939
 # @@protoc_insertion_point(module_scope)

@@ -133,8 +133,11 @@ class RaftHistoryFile(_message.Message):
 
     ESTABLISHED_ID_FIELD_NUMBER: _builtins.int
     WITNESSED_IDS_FIELD_NUMBER: _builtins.int
+    HAD_OLD_VOTERS_FIELD_NUMBER: _builtins.int
     established_id: _builtins.int
     """Id of the history, once the node knows that its first entry is committed."""
+    had_old_voters: _builtins.bool
+    """True if a voter of a release up to 0.6.0 has taken part in the established history."""
     @_builtins.property
     def witnessed_ids(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """Until then, the id that each candidate last proposed while this node's log was empty, by the candidate's node id."""
@@ -144,10 +147,11 @@ class RaftHistoryFile(_message.Message):
         *,
         established_id: _builtins.int | None = ...,
         witnessed_ids: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        had_old_voters: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_established_id", b"_established_id", "established_id", b"established_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_established_id", b"_established_id", "established_id", b"established_id", "witnessed_ids", b"witnessed_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_established_id", b"_established_id", "established_id", b"established_id", "had_old_voters", b"had_old_voters", "witnessed_ids", b"witnessed_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__established_id: _TypeAlias = _typing.Literal["established_id"]  # noqa: Y015
     _WhichOneofArgType__established_id: _TypeAlias = _typing.Literal["_established_id", b"_established_id"]  # noqa: Y015
