@@ -15,7 +15,13 @@ from millstream_raft.joining.new_member import CannotJoin, joining_point
 from millstream_raft.raft_messages import RaftEnvelope, RequestVote, VoteGranted
 from millstream_raft.storage.directory import format_node, format_non_voting, is_formatted
 from tests.fakes.crash_files import Crash
-from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode, NodeStopped
+from tests.fakes.raft_cluster import (
+    SCENARIO_RULES,
+    Cluster,
+    LayeredNode,
+    NodeStopped,
+    establish,
+)
 from tests.fakes.raft_membership import add, move, promote, remove, report_from
 from tests.fakes.raft_membership_oracle import Members, members_of, memberships_in
 from tests.fakes.traced_files import Loss, Trace, TracedFiles
@@ -318,6 +324,8 @@ class CrashWorld:
             try:
                 if not is_formatted("/raft", files):
                     self._format(node, files)
+                if node not in self.watch.joined_at:
+                    establish("/raft", files)
                 made = CrashNode(cluster, node, files, self.watch)
             except Crash:
                 files = self._next_life(node, files, self.loss)
