@@ -46,6 +46,7 @@ image:
 imagePullSecrets: []
 
 # Node settings by their dotted names, such as `log.retention.ms: 1d`. A change starts a rolling update.
+# Quote a value such as 010 or no, which Helm would read as 8 or false before the chart sees it.
 # With --set, escape the dots: 'settings.log\.retention\.ms=1d'.
 # Recommended: `log.retention.disk.percent: 80` deletes spans, and then the oldest records of the largest log topics, before a volume is full.
 settings: {}

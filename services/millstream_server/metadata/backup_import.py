@@ -25,6 +25,11 @@ _RETRY_S = 2.0
 _POLLS_PER_WARNING = 200
 
 
+def brokers_needed(wanted: int | None, replication_factor: int | None, voter_count: int) -> int:
+    """Return how many brokers must be running before a backup is imported."""
+    return wanted or replication_factor or voter_count
+
+
 class BackupImport:
     """Retries until the cluster has the backup's metadata. The next controller continues an
     unfinished import with the same point."""
@@ -95,7 +100,9 @@ class BackupImport:
     def _obstacle(self) -> str:
         image = self._controller.image
         config = self._config
-        needed = self._wanted.brokers or config.defaults.replication_factor or len(config.voters)
+        needed = brokers_needed(
+            self._wanted.brokers, config.defaults.replication_factor, len(config.voters)
+        )
         if (running := sum(node.may_lead for node in image.nodes.values())) < needed:
             return f"{running} of {needed} brokers are running: start more, or set restore.brokers"
         if image.metadata_version < BACKUP_VERSION:

@@ -12,6 +12,7 @@ from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.metadata.backup_import import brokers_needed
 from millstream_server.node.config import NodeConfig
 
 _log = structlog.get_logger()
@@ -72,7 +73,9 @@ class ImportWait:
 
     def _lacks_brokers(self) -> bool:
         image, config = self._plane.image, self._config
-        needed = config.restore_brokers or config.default_replication_factor or len(config.voters)
+        needed = brokers_needed(
+            config.restore_brokers, config.default_replication_factor, len(config.voters)
+        )
         return image.awaits_import and sum(node.may_lead for node in image.nodes.values()) < needed
 
     async def wait(self, *, is_first_start: bool) -> None:

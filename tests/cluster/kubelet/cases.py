@@ -1,8 +1,6 @@
 """Incidents in a release of the chart: ``python -m tests.cluster.kubelet.cases NAME FOLDER``.
 
-The process needs its own network and mount namespaces. To restart all pods with one empty volume,
-call ``kubelet.kill_all()`` and ``kubelet.volumes.lose(POD)``. The controller then recreates every
-pod that is not in ``kubelet.pending``.
+The process needs its own network and mount namespaces.
 """
 
 import asyncio
@@ -153,6 +151,44 @@ async def restart_all_pods_with_an_empty_broker(cluster: Cluster) -> None:
         assert "one" in (await run("millstream consume orders -e --timeout 2m")).split()
 
 
+async def restart_all_pods_with_an_empty_voter(cluster: Cluster) -> None:
+    """The empty voter does not elect the outdated one, and returns when the operator confirms."""
+    intact, outdated, emptied = (f"millstream-node-{at}" for at in range(3))
+    async with cluster.release() as kubelet:
+        run = partial(shell, kubelet, "node-0")
+        await run("millstream topic create orders; echo one | millstream produce orders")
+        kubelet.pending.add(outdated)
+        kubelet.pods[outdated].kill()
+        await run("millstream topic create refunds --replication-factor 2 --timeout 2m")
+        await run("echo two | millstream produce orders --timeout 2m")
+        kubelet.pending.add(intact)
+        kubelet.kill_all()
+        kubelet.volumes.lose(emptied)
+
+        def has_logged(*texts: str) -> bool:
+            pod = kubelet.pods[emptied]
+            return not pod.is_gone and any(text in pod.log("millstream") for text in texts)
+
+        await until(partial(has_logged, "cannot connect"), "the formatting", timeout_s=PATIENCE_S)
+        kubelet.pending.remove(outdated)
+        await until(
+            partial(has_logged, "waits to be admitted", "--replace-lost-disk"),
+            kubelet.report,
+            timeout_s=PATIENCE_S,
+        )
+        kubelet.pending.clear()
+        await kubelet.wait_ready(PATIENCE_S, [intact, outdated])
+        await until(lambda: kubelet.ended, kubelet.report, timeout_s=PATIENCE_S)
+        assert "refunds" in await run("millstream topic list")
+
+        kubelet.manifests = rendered(maintenance={"replaceLostDisk": emptied})
+        kubelet.pods[emptied].kill()
+        await kubelet.wait_ready(PATIENCE_S)
+        assert {"one", "two"} <= set((await run("millstream consume orders -e")).split())
+        assert all(emptied in str(ended) for ended in kubelet.ended), kubelet.report()
+        kubelet.ended.clear()
+
+
 CASES: dict[str, Callable[[Cluster], Coroutine[None, None, None]]] = {
     "restore": partial(back_up_and_restore, "Parallel"),
     "ordered-restore": partial(back_up_and_restore, "OrderedReady"),
@@ -160,6 +196,7 @@ CASES: dict[str, Callable[[Cluster], Coroutine[None, None, None]]] = {
     "pod-lost-in-update": lose_a_pod_during_an_update,
     "hungry-worker": search_with_a_hungry_worker,
     "empty-broker": restart_all_pods_with_an_empty_broker,
+    "empty-voter": restart_all_pods_with_an_empty_voter,
 }
 
 if __name__ == "__main__":
