@@ -87,7 +87,8 @@ class AppendReply(Struct, frozen=True):
 
 
 class TermNotice(Struct, frozen=True):
-    """Notifies the receiver that its term is outdated. The envelope has the current term."""
+    """Notifies the receiver that its term is outdated, or shows it the sender's history. The
+    envelope has both."""
 
 
 class EntriesLost(Struct, frozen=True):

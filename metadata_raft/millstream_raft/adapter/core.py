@@ -21,6 +21,7 @@ from millstream_raft.membership.members import (
     membership_command,
 )
 from millstream_raft.protocol.election_backoff import ElectionBackoff
+from millstream_raft.protocol.first_election import FirstElectionWait
 from millstream_raft.protocol.membership_history import MembershipHistory
 from millstream_raft.protocol.message_filter import MessageFilter, NodeView
 from millstream_raft.protocol.non_voting import NonVotingPeriod, shows_loss
@@ -99,6 +100,11 @@ class RaftCore:
         self._history = OwnHistory(history, journal, random)
         #: True after this blank node has met an established history, until ``admit`` is called.
         self.awaits_admission = False
+        self._first_election: FirstElectionWait | None = None
+        if self.history_id is None:
+            self._first_election = FirstElectionWait(
+                set(voter_ids) - {node_id}, config.first_election_wait_ms, clock.monotonic_ms()
+            )
         self._snapshots = snapshots
         self._apply, self._dump, self._restore = apply, dump, restore
         self._send = send
@@ -159,7 +165,12 @@ class RaftCore:
             not self._non_voting.lasts(max(self.commit_index, self.applied_index))
             and self._left_term is None
             and self.node_id in self.membership.voters
+            and not self._waits_for_first_election()
         )
+
+    def _waits_for_first_election(self) -> bool:
+        wait = self._first_election
+        return bool(wait and self.history_id is None and wait.lasts(self._clock.monotonic_ms()))
 
     def receive(self, sender: int, envelope: RaftEnvelope) -> None:
         """Process a message from another metadata node. The sender need not be a member as far as
@@ -204,6 +215,8 @@ class RaftCore:
     def _accepts_history(self, sender: int, envelope: RaftEnvelope) -> bool:
         if self.awaits_admission:
             return False
+        if self._first_election is not None:
+            self._first_election.note_message(sender, self._clock.monotonic_ms())
         other = envelope.history if RaftRule.OWN_HISTORY_ONLY in self._rules else None
         meeting = self._history.meet(
             sender,
@@ -255,6 +268,8 @@ class RaftCore:
         if self.leader_id is None:  # elections may have failed for lack of this connection
             self._cancel_backoff()
         self._node._SyncObj__transport._onNodeConnected(VoterNode(peer))
+        if self.history_id is None and not (self.awaits_admission or self._non_voting.until):
+            self._send_message(peer, TermNotice())  # This ends the peer's FirstElectionWait.
 
     def disconnected(self, peer: int) -> None:
         """Record that messages can no longer be sent to a voter."""

@@ -120,8 +120,11 @@ class OwnHistory:
         elif other.history_id == _UNNAMED and self._file.had_old_voters:
             return Meeting.NOTIFY
         elif other.history_id != own_id:
+            is_known = sender in self.strangers
             self.strangers = {**self.strangers, sender: other.history_id or _UNNAMED}
-            return _meet_other_history(message, has_leader=has_leader)
+            meeting = _meet_other_history(message, has_leader=has_leader)
+            # Respond once before stopping, so that the other history logs the conflict too.
+            return Meeting.NOTIFY if meeting is Meeting.STOP and not is_known else meeting
         return Meeting.ACCEPT
 
     def _meet_while_blank(

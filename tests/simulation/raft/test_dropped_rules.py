@@ -22,7 +22,7 @@ SEEDS = {
     RaftRule.ONE_CHANGE_AT_A_TIME: 14,
     RaftRule.OWN_TERM_BEFORE_CHANGE: 5,
     RaftRule.OWN_TERM_BEFORE_LEARNERS: 47,
-    RaftRule.OWN_HISTORY_ONLY: 2,
+    RaftRule.OWN_HISTORY_ONLY: 252,
 }
 
 

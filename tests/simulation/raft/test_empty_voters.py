@@ -142,6 +142,7 @@ def test_a_voter_that_meets_the_history_of_two_empty_voters_stops_and_keeps_its_
         cluster.step()
     restart(cluster, A)
     assert cluster[A].entries() == before
+    assert A in {*cluster[B].core.strangers, *cluster[C].core.strangers}
 
 
 def without_history_file(cluster: Cluster, node_id: int) -> None:
@@ -173,7 +174,7 @@ def test_a_stray_voter_stops_itself_and_not_the_majority():
         cluster.network.deliver(C, node)
         assert cluster[node].core.strangers == {C: 0}
     with pytest.raises(NodeStopped, match="node 3 belongs to history 0 "):
-        cluster.network.deliver(B, C)
+        cluster.step()
     assert cluster[A].leads
 
 
@@ -195,6 +196,30 @@ def test_two_empty_voters_begin_no_history_if_they_reach_a_voter_that_has_one():
     restart(cluster, C, is_empty=True)
     let_each_stand(cluster, B, C)
     assert [cluster[node].core.history_id for node in (B, C)] == [None, None]
+
+
+@pytest.mark.parametrize(
+    ("third", "wait_ms"), [("blank", 0), ("missing", 10_000), ("intact", None)]
+)
+def test_blank_voters_wait_a_limited_time_for_the_third_before_they_begin_a_history(third, wait_ms):
+    cluster = installed(A, B, C)
+    for node in cluster.ids:
+        cluster.network.remove(node)
+    for node in cluster.ids if third == "blank" else (B, C):
+        files = blank_folder(node, cluster.ids)
+        cluster.nodes[node] = LayeredNode(cluster, node, files, first_election_wait_ms=10_000)
+    for node in (A, B, C) if third == "blank" else (B, C):
+        for other in set(cluster.ids) - {node}:
+            cluster[node].connected(other)
+    cluster.step([B, C], rounds=1)
+    let_each_stand(cluster, B, C)
+    assert (cluster[B].core.history_id is not None) == (wait_ms == 0)
+    if third == "intact":
+        restart(cluster, A)
+        let_each_stand(cluster, A)
+    cluster.clock.advance(10_000)
+    let_each_stand(cluster, B, C)
+    assert (cluster[B].core.history_id is None) == (wait_ms is None)
 
 
 def test_an_empty_voter_follows_a_leader_of_an_earlier_release():
