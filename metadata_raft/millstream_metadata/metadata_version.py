@@ -224,7 +224,7 @@ def check_allowed(features: str, needed: int, version: int) -> None:
         raise ServiceError(
             Reason.UNSUPPORTED,
             f"{features} need metadata version {needed}, but the cluster has "
-            f"version {version}: upgrade all nodes, and check their metadata.version.max",
+            f"version {version}: start and upgrade all nodes, and check their metadata.version.max",
         )
 
 

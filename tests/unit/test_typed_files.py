@@ -115,6 +115,7 @@ def declared(entry, typed):
         ("rule", 'query: "timed out"', "timed out", "for a phrase"),
         ("rule", f"query: {LEFT}timed out{RIGHT}", f"{LEFT}timed out{RIGHT}", "curly quotes"),
         ("rule", "query: build #42", "build", "begins a comment"),
+        ("rule", "query: order #([0-9]+)", "order", "begins a comment"),
         ("rule", "query: build # the nightly one", "build", ""),
         ("rule", "description: Ask in #oncall", "Ask in", "begins a comment"),
         ("rule", f"description: See {LEFT}Disks{RIGHT}", f"See {LEFT}Disks{RIGHT}", ""),

@@ -108,7 +108,7 @@ class CatalogStore:
             raise ServiceError(
                 Reason.UNSUPPORTED,
                 f"alerts and saved searches need metadata version {ALERTS_VERSION}, but the "
-                f"cluster has version {image.metadata_version}: upgrade all nodes, and check "
-                "their metadata.version.max",
+                f"cluster has version {image.metadata_version}: start and upgrade all nodes, and "
+                "check their metadata.version.max",
             )
         return image

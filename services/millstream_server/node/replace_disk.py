@@ -40,8 +40,8 @@ async def replace_disk(
             folder.metadata_path, files
         ):
             raise AlreadyFormattedError(
-                f"{folder.metadata_path} already has data: if it is corrupt or belongs to "
-                "another history, move it away first"
+                f"{folder.metadata_path} already has data: if it is corrupt, move it away first. "
+                f"If the node belongs to another history, move all of {folder.path} away"
             )
         identity, point = await _recovery_point(
             config, cluster_id, report_voters, commit_entry, retry_s

@@ -179,7 +179,7 @@ async def _check_log_topics_supported(operation: Operation) -> None:
     if version < _LOG_TOPICS_METADATA_VERSION:
         raise UnsupportedError(
             f"an ACL for {_LOG_TOPICS} needs metadata version {_LOG_TOPICS_METADATA_VERSION}, but "
-            f"the cluster is at version {version}: upgrade all nodes and check their "
+            f"the cluster is at version {version}: start and upgrade all nodes, and check their "
             "metadata.version.max, or name each topic or prefix"
         )
 

@@ -67,7 +67,7 @@ def literal_value_slip(value: str) -> str | None:
     if _IN_STRAIGHT_QUOTES.fullmatch(value):
         return "quotes, which become part of it; remove them"
     if _COMMENT.search(value):
-        return "a comment, which becomes part of it; move the comment to a line of its own"
+        return "a comment, which becomes part of it; remove the comment"
     if value.endswith("\r"):
         return "a carriage return, which becomes part of it; save the file with LF line endings"
     if value != value.strip(" \t"):

@@ -362,8 +362,8 @@ class Reconciler:
         if is_kept:
             _log.warning(
                 "stale log renamed to *.damaged because it may be the last copy of its records, "
-                "replicating from the leader; delete that folder once the ISR is complete, but "
-                "after an unclean election, first save the records that the leader lacks",
+                "replicating from the leader; check that no record is missing, and delete that "
+                "folder once the ISR is complete",
                 **fields,
             )
         else:

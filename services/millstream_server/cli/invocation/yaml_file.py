@@ -32,7 +32,10 @@ _CAUSES = [
     for pattern, cause in (
         (r"^[ -]*\t", "a tab; indent with spaces"),
         (r'(?::|^\s*-) +"[^"]*\\', "a backslash between double quotes; use single quotes"),
-        (r"""(?:: +|^\s*- +|\[|, *)[*@%`!&]""", f"a value that begins with a sign; {_QUOTE_IT}"),
+        (
+            r"""(?:: +|^\s*- +|\[|, *)[*@%`!&]""",
+            f"a value that begins with a sign such as * or @; {_QUOTE_IT}",
+        ),
         (r""": +("[^"]*"|'[^']*') *[^\s#,\]}]""", f"text after a closing quote; {_QUOTE_IT}"),
         (r"""^[\s-]*\w+: +[^\s"'{\[].*:(\s|$)""", f"a colon inside a value; {_QUOTE_IT}"),
     )

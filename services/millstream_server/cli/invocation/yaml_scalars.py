@@ -23,7 +23,7 @@ _EXACT_MAX = 2**53
 _WORDS = re.compile(r"[\w.,'-]+(?: [\w.,'-]+)+")
 _KEYWORDS = frozenset({"AND", "OR", "NOT"})
 _TIGHT_COMMENT = re.compile(r" #[^\s#]")
-_NUMBER_SIGN = re.compile(r" #[0-9]")
+_NUMBER_SIGN = re.compile(r" #[^\sA-Za-z#]")
 
 
 class ScalarUse(Enum):

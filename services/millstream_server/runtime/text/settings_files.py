@@ -118,6 +118,6 @@ def _toml_problem(text: str, error: tomllib.TOMLDecodeError) -> str:
     if value.startswith('"') and "\\" in value:
         return f"line {number} has a backslash between double quotes; use single quotes"
     return (
-        f'{error}; in TOML, a text such as "30d" needs quotes; for key=value lines, the file\'s '
-        "name must end in .properties"
+        f'{error}; in TOML, a text such as "30d" needs quotes, and a switch is true or false; for '
+        "key=value lines, the file's name must end in .properties"
     ).replace("(at end of document", f"(at line {number}")
