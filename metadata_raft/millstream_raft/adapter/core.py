@@ -247,7 +247,7 @@ class RaftCore:
         self._journal.clear()
         if point.term >= self.term:
             self._node._SyncObj__setCurrentTerm(point.term, point.leader_id)
-        self._votes.set_non_voting_until(point.index)
+        self._non_voting.begin_with_empty_log(point.index)
         self.awaits_admission = False
 
     def _note_for_backoff(self, sender: int, envelope: RaftEnvelope, now_ms: int) -> None:

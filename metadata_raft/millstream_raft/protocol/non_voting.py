@@ -65,6 +65,11 @@ class NonVotingPeriod:
             self._votes.set_non_voting_until(0)
         return self.until > 0
 
+    def begin_with_empty_log(self, index: int) -> None:
+        """Begin the period of a running node that has been admitted, as if it had just started."""
+        self._votes.set_non_voting_until(index)
+        self._is_loss_known = True
+
     def begin(self, leader_id: int, leader_last_index: int, last_index: int) -> None:
         """Begin the period, because the leader found that this node lost entries. Unless the node
         was non-voting at its start, this stops the process, so that the operator learns that the

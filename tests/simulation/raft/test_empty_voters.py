@@ -30,6 +30,10 @@ def test_late_voters_join_and_lost_disks_do_not_pass_for_them(count):
     assert min(happened["admitted"], happened["refused"], happened["replaced"]) > 0
 
 
+def test_an_admitted_voter_does_not_stop_for_losing_the_first_entry_of_a_history():
+    assert play_out(empty_voter_schedule(50853)).happened["admitted"]
+
+
 def blank(cluster: Cluster, node_id: int) -> LayeredNode:
     return LayeredNode(cluster, node_id, blank_folder(node_id, cluster.ids))
 
