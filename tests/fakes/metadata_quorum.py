@@ -81,10 +81,10 @@ class Quorum:
         await app.open()
         app.register(CallTable(server))
         await server.start()
-        await app.start()
         owner = FolderIdentity(CLUSTER_ID, node_id)
         asking = keep_asking_for_admission(app.consensus, owner, dial_plaintext, stop_node)
         self._asking[node_id] = asyncio.create_task(asking)
+        await app.start()
 
     async def stop(self, node_id: int) -> None:
         self._asking.pop(node_id).cancel()

@@ -325,7 +325,7 @@ def memory_limit(process_folder: Path) -> float:
         return math.inf
 
 
-def memory_cgroups(process_folder: Path) -> list[Path]:
+def memory_cgroups(process_folder: Path = Path("/proc/self")) -> list[Path]:
     """Return the cgroups whose limits a process can reach before the machine's memory runs out."""
     try:
         found = _cgroups(process_folder, "memory")
@@ -341,6 +341,11 @@ def unreclaimable_bytes(cgroup: Path) -> int:
     is_v2 = (cgroup / "memory.max").exists()
     names = _UNRECLAIMABLE_V2 if is_v2 else _UNRECLAIMABLE_V1
     return sum(int(value) for name, value in counters if name in names)
+
+
+def wait_without_reaping(pid: int) -> None:
+    """Wait until a child has exited, and leave its exit code to be collected. This needs Linux."""
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
 
 
 def anonymous_bytes(pid: int) -> int:

@@ -90,8 +90,7 @@ class _Parent:
         self._socket, theirs = message_socket_pair()
         with theirs:
             try:
-                cgroups = memory_cgroups(Path("/proc/self"))
-                self._process = _spawn(worker_parent.__name__, 0, theirs, *cgroups)
+                self._process = _spawn(worker_parent.__name__, 0, theirs, *memory_cgroups())
             except OSError:
                 self._socket.close()
                 raise

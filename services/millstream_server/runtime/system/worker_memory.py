@@ -19,6 +19,7 @@ from millstream_server.runtime.system.platform import (
     memory_quota,
     unreclaimable_bytes,
     usable_processors,
+    wait_without_reaping,
 )
 
 # An eighth of the limit, up to this size, stays free for mapped code and for growth between checks.
@@ -77,4 +78,4 @@ class MemoryGuard:
             self.victims.add(largest)
             os.kill(largest, signal.SIGKILL)
             # Until it has exited, its memory would condemn the next worker too.
-            os.waitid(os.P_PID, largest, os.WEXITED | os.WNOWAIT)
+            wait_without_reaping(largest)

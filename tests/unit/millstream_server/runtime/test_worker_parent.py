@@ -208,7 +208,7 @@ def use_memory(tmp_path, monkeypatch):
 
     (tmp_path / "memory.max").write_text(f"{2**30}\n")
     use(0.8)
-    monkeypatch.setattr(worker_launcher, "memory_cgroups", lambda _: [tmp_path])
+    monkeypatch.setattr(worker_launcher, "memory_cgroups", lambda: [tmp_path])
     return use
 
 
