@@ -117,3 +117,17 @@ def test_unusable_identities_are_refused(tmp_path: Path, content: str, words: st
     (tmp_path / "node.json").write_text(content)
     with pytest.raises(DataFolderError, match=words):
         DataFolder(str(tmp_path), SystemFiles()).read_identity()
+
+
+@pytest.mark.parametrize(("history_id", "text"), [(0x1234ABCD, "1234abcd"), (0, "0")])
+async def test_a_stored_history_is_added_to_the_identity_of_an_earlier_release(
+    tmp_path: Path, history_id: int, text: str
+) -> None:
+    earlier = {"format_version": 1, "cluster_id": "c", "node_id": 1}
+    path = tmp_path / "node.json"
+    path.write_text(json.dumps(earlier))
+    folder = DataFolder(str(tmp_path), SystemFiles())
+    assert folder.read_identity() == FolderIdentity("c", 1, None)
+    await folder.store_history(FolderIdentity("c", 1), history_id)
+    assert json.loads(path.read_text()) == {**earlier, "history_id": text}
+    assert folder.read_identity() == FolderIdentity("c", 1, history_id)
