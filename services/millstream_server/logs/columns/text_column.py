@@ -11,10 +11,9 @@ from itertools import compress, repeat
 
 import numpy as np
 import pyarrow as pa
-import stringzilla
 from numpy.typing import NDArray
 
-from millstream_server.logs.columns import buffers
+from millstream_server.logs.columns import buffers, byte_kernels
 from millstream_server.logs.columns.buffers import Numbers, Strings, kernels
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.text_tests import NumberBound, TextPattern, TextTest
@@ -111,7 +110,7 @@ class TextColumn:
 
     def may_contain(self, part: bytes) -> bool:
         """False if no text contains these bytes. This is much faster than ``matching``."""
-        position: int = stringzilla.find(self.data.data, part) if len(self.data) else -1
+        position: int = byte_kernels.find(self.data.data, part) if len(self.data) else -1
         return position >= 0
 
     def starting_with(self, codes: bytes) -> Booleans:

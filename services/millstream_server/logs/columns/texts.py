@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
-import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import (
     Strings,
     flags_of,
@@ -63,7 +63,7 @@ class CharacterClass:
 
     def of(self, codes: Codes) -> Booleans:
         """Return which codes belong to the class."""
-        return np.frombuffer(stringzilla.translate(codes.data, self._table), bool)
+        return np.frombuffer(byte_kernels.translate(codes.data, self._table), bool)
 
 
 class DistinctStarts(NamedTuple):
@@ -125,7 +125,7 @@ class Texts:
         """How the texts begin. The start of a short text includes its line feed."""
         firsts = self.bounds[:-1]
         ends = np.minimum(firsts + START_LENGTH, self.bounds[1:])
-        zeroed = memoryview(stringzilla.translate(self.codes.data, _ZEROS))
+        zeroed = memoryview(byte_kernels.translate(self.codes.data, _ZEROS))
         indexes, distinct = slice_codes(zeroed, firsts, ends)
         return DistinctStarts(indexes, listed(distinct, b""))
 
@@ -137,7 +137,7 @@ class Texts:
         """Return the texts that contain any of some parts, which must be ASCII."""
         found = np.zeros(len(self), bool)
         for part in parts if len(self) else ():
-            if stringzilla.find(self.codes.data, part.encode()) >= 0:
+            if byte_kernels.find(self.codes.data, part.encode()) >= 0:
                 found |= booleans_of(map(contains, self.items, repeat(part)))
         return found
 

@@ -11,8 +11,8 @@ from itertools import repeat
 from operator import ne
 
 import numpy as np
-import stringzilla
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import (
     Strings,
     binary_array,
@@ -133,7 +133,7 @@ class _SearchedItems:
         if self._may_hide is None:
             self._may_hide = matching(string_array(self._strings), HIDDEN_WORD)
             self._lowered = bytes(self._strings.data).lower()
-        if not stringzilla.contains(self._lowered, word.text.encode()):
+        if not byte_kernels.contains(self._lowered, word.text.encode()):
             return self._may_hide
         spelling = "".join(rf"\x{code:02x}" for code in word.text.encode())
         lowered = string_array(self._strings._replace(data=memoryview(self._lowered)))

@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 import pyarrow as pa
-import stringzilla
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import headers_of, joined_items, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.table import Cells, Integers
@@ -79,5 +79,5 @@ def _names_in(data: bytes, names: Sequence[str]) -> Sequence[str]:
         data = BOUNDARY.join([data, *decoded_texts(data)])
     except UncertainTextError:
         return names
-    data = folded(data) if may_fold_to_ascii(data) else stringzilla.translate(data, _LOWER_CASE)
-    return [name for name in names if stringzilla.contains(data, name.encode())]
+    data = folded(data) if may_fold_to_ascii(data) else byte_kernels.translate(data, _LOWER_CASE)
+    return [name for name in names if byte_kernels.contains(data, name.encode())]

@@ -21,9 +21,9 @@ from itertools import accumulate, pairwise
 import msgspec
 import numpy as np
 import pyarrow as pa
-import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import (
     Numbers,
     listed,
@@ -158,7 +158,7 @@ class Vocabulary:
 
 def _words_of(texts: Mapping[int, bytes]) -> tuple[pa.Array, _Masks]:
     """Return the distinct words, and the places of each."""
-    letters = stringzilla.translate(_BORDER.join([b"", *texts.values(), b""]), _LETTERS)
+    letters = byte_kernels.translate(_BORDER.join([b"", *texts.values(), b""]), _LETTERS)
     is_trigram = _begins_trigram(np.frombuffer(letters, np.uint8))
     edges = np.flatnonzero(np.diff(is_trigram))
     starts = edges[::2] + 1

@@ -15,9 +15,9 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
-import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
 from millstream_server.sealing.index.layout import STRIPES
 
@@ -116,7 +116,7 @@ def folded(data: bytes) -> bytes:
 def may_fold_to_ascii(data: bytes) -> bool:
     """True if folding may give ASCII letters that the data does not spell in any letter case."""
     spellings = map(str.encode, FOLDS_TO_ASCII)
-    return not data.isascii() and any(stringzilla.contains(data, each) for each in spellings)
+    return not data.isascii() and any(byte_kernels.contains(data, each) for each in spellings)
 
 
 def windows_in(data: bytes) -> Windows:
@@ -129,11 +129,11 @@ def _at_every_byte(data: bytes) -> Windows:
     """Return the window that begins at each byte, including those with a separator."""
     if len(data) < WINDOW_BYTES:
         return Windows(np.empty(0, np.uint32), np.empty(0, np.uint8))
-    classes = np.frombuffer(stringzilla.translate(data, _BYTE_CLASSES), np.uint8)
+    classes = np.frombuffer(byte_kernels.translate(data, _BYTE_CLASSES), np.uint8)
     pairs = classes[:-1] | classes[1:]
     classes = pairs[:-4] | pairs[2:-2] | pairs[4:]
-    kinds = np.frombuffer(stringzilla.translate(classes.tobytes(), _KIND_OF_CLASSES), np.uint8)
-    codes = stringzilla.translate(data + b"\0\0", _CODES)
+    kinds = np.frombuffer(byte_kernels.translate(classes.tobytes(), _KIND_OF_CLASSES), np.uint8)
+    codes = byte_kernels.translate(data + b"\0\0", _CODES)
     numbers = np.ndarray(len(kinds), "<u8", codes, strides=(1,)).copy()
     numbers *= _FINGERPRINT_FACTOR
     fingerprints = numbers.view("<u4")[1::2].copy()

@@ -20,8 +20,8 @@ from itertools import compress
 from operator import methodcaller, ne
 
 import numpy as np
-import stringzilla
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.formats.text import COLOUR
@@ -95,12 +95,12 @@ def _without_colours(data: bytes) -> bytes:
 
 
 def _colours_for(data: bytes) -> re.Pattern[bytes]:
-    return _COLOUR if stringzilla.contains(data, b"#033") else _USUAL_COLOUR
+    return _COLOUR if byte_kernels.contains(data, b"#033") else _USUAL_COLOUR
 
 
 def _arrays(data: bytes) -> Iterator[bytes]:
     """Yield the messages that journald wrote as arrays of bytes."""
-    if stringzilla.find(data, _BYTES_KEY) < 0:
+    if byte_kernels.find(data, _BYTES_KEY) < 0:
         return
     for found in _ARRAY.finditer(data):
         if found[1] is None:
@@ -111,7 +111,7 @@ def _arrays(data: bytes) -> Iterator[bytes]:
 
 def _fragments_with(data: bytes, starts: tuple[bytes, ...]) -> list[bytes]:
     """Return the distinct fragments that contain any of the byte strings."""
-    present = [start for start in starts if stringzilla.contains(data, start)]
+    present = [start for start in starts if byte_kernels.contains(data, start)]
     if not present:
         return []
     codes = np.frombuffer(data, np.uint8)

@@ -12,9 +12,9 @@ from itertools import chain, count, repeat
 from operator import add, itemgetter
 
 import numpy as np
-import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import Objects, booleans_of, integers_of, objects_of
@@ -140,7 +140,7 @@ def _uniform_times_ns(times: list[str]) -> Integers | None:
         joined = "\n".join([*times, ""]).encode()
     except (TypeError, UnicodeEncodeError):  # A time is no text, or has a lone surrogate.
         return None
-    zeroed = stringzilla.translate(joined, _ZERO_DIGITS)
+    zeroed = byte_kernels.translate(joined, _ZERO_DIGITS)
     width = len(joined) // len(times)
     notation = _NOTATION.fullmatch(zeroed, 0, width)
     if not notation or zeroed != notation[0] * len(times):

@@ -24,8 +24,7 @@ from itertools import islice, pairwise, product, starmap
 from string import ascii_lowercase, digits
 from typing import NamedTuple
 
-import stringzilla
-
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.fields.keys import BYTES_KEY
 from millstream_server.logs.fields.spelling.excerpts import Excerpts, excerpts_of
 from millstream_server.logs.fields.spelling.raw_bytes import (
@@ -175,12 +174,12 @@ class EscapeFinder:
         """True if the data has many colour codes, and removing them reveals neither a literal nor
         an escape. This is several times faster than looking at each code."""
         for start, pattern in self._removable_colours.items():
-            if not self._is_any and stringzilla.count(data, start) > _PLACES_MAX:
+            if not self._is_any and byte_kernels.count(data, start) > _PLACES_MAX:
                 pieces = pattern.split(data)
                 plain = b"".join(pieces)
                 joined = zero_digits(plain)
                 apart = zero_digits(b"\0".join(pieces))
-                count = partial(stringzilla.count, allowoverlap=True)
+                count = partial(byte_kernels.count, allowoverlap=True)
                 return all(
                     count(joined, literal) == count(apart, literal) for literal in self._literals
                 ) and not self._has_any(plain, joined)

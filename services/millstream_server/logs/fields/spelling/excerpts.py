@@ -11,8 +11,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate
 
-import stringzilla
-
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.fields.spelling.raw_bytes import Data, lower, occurrences
 
 #: An excerpt includes this much of the plain text on each side.
@@ -31,7 +30,7 @@ def excerpts_of(data: Data, special_bytes: bytes) -> "Excerpts | None":
     end = 0
     # A batch begins with binary columns, so the start of the data may have more than its share.
     needed_bytes = -(len(data) // 4)
-    while (at := stringzilla.find_first_of(data, special_bytes, end)) >= 0:
+    while (at := byte_kernels.find_first_of(data, special_bytes, end)) >= 0:
         needed_bytes += _EXCERPT_BYTES * _EXCERPTED_PARTS
         if needed_bytes > at:
             return None
@@ -76,10 +75,10 @@ class Excerpts:
                 positions += self._in_data(found)
         data = self._data
         start = 0
-        find = stringzilla.find
+        find = byte_kernels.find
         for end in (*self._places, len(data)):
             if start < end:
-                text = stringzilla.utf8_uncased_fold(data[start:end])
+                text = byte_kernels.utf8_uncased_fold(data[start:end])
                 for literal in literals:
                     at = -1
                     while (at := find(text, literal, at + 1)) >= 0:

@@ -11,8 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Collection
 
-import stringzilla
-
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.fields.spelling.raw_bytes import Data
 
 _SPELLINGS_MAX = 12
@@ -39,11 +38,11 @@ class LevelNumberLiterals:
     def literals_in(self, data: Data) -> list[bytes]:
         """Return case-sensitive literals for the places where the key may have such a number."""
         literals = []
-        unexplained = stringzilla.count(data, self._key, allowoverlap=True)
+        unexplained = byte_kernels.count(data, self._key, allowoverlap=True)
         for spelling, is_wanted in self._known.items():
             if not unexplained:
                 break
-            count = stringzilla.count(data, spelling)
+            count = byte_kernels.count(data, spelling)
             unexplained -= count
             if count and is_wanted:
                 literals.append(spelling)

@@ -10,8 +10,7 @@ least ten times faster than a regular expression.
 
 import re
 
-import stringzilla
-
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII
 
 Data = bytes | memoryview
@@ -30,13 +29,13 @@ _ZEROED = _LOWERED.translate(bytes.maketrans(b"123456789", b"0" * 9))
 
 def lower(data: Data) -> bytes:
     """Return data with its ASCII letters in lower case, and ``UNICODE_ESCAPE`` merged."""
-    lowered: bytes = stringzilla.translate(data, _LOWERED)
+    lowered: bytes = byte_kernels.translate(data, _LOWERED)
     return lowered
 
 
 def zero_digits(data: Data) -> bytes:
     """Return lowered data with a zero in place of each digit."""
-    zeroed: bytes = stringzilla.translate(data, _ZEROED)
+    zeroed: bytes = byte_kernels.translate(data, _ZEROED)
     return zeroed
 
 
@@ -47,7 +46,7 @@ def occurrences(
     ``skipped`` matches at a position, the search continues after the match."""
     positions = []
     position = -1
-    while (position := stringzilla.find(data, literal, position + 1)) >= 0:
+    while (position := byte_kernels.find(data, literal, position + 1)) >= 0:
         if skipped and (found := skipped.match(data, position)):
             position = found.end() - 1
             continue

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 
 import numpy as np
 import pyarrow as pa
-import stringzilla
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import Strings, string_array, strings_of, taken
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import CharacterClass, Codes
@@ -32,7 +32,7 @@ _PADDING = END * 8
 def zeroed_texts(messages: Sequence[str]) -> pa.Array:
     """Return ``zeroed`` for each message, followed by ``END``."""
     joined = _joined(messages)
-    data = np.frombuffer(stringzilla.translate(joined, ZEROS), np.uint8).copy()
+    data = np.frombuffer(byte_kernels.translate(joined, ZEROS), np.uint8).copy()
     starts, ends = _ids_in(data)
     data[starts[:, np.newaxis] + np.arange(len(ZEROED_ID))] = ord("0")
     return divided(without_ranges(data[: -len(_PADDING)], starts + len(ZEROED_ID), ends))

@@ -13,8 +13,8 @@ from operator import attrgetter, itemgetter
 from typing import Any
 
 import numpy as np
-import stringzilla
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import taken
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.coded_values import CodedValues
@@ -63,7 +63,7 @@ _parse = partial(text_layer, only_wrappers=False)
 def have_no_break_spaces(texts: Texts) -> Booleans:
     """Return the texts with a space outside ASCII. All such spaces have the same code."""
     found = np.zeros(len(texts), bool)
-    if stringzilla.find(texts.codes.data, _NO_BREAK_SPACE) >= 0:
+    if byte_kernels.find(texts.codes.data, _NO_BREAK_SPACE) >= 0:
         found[texts.indexes_at(np.flatnonzero(texts.codes == ord(_NO_BREAK_SPACE)))] = True
     return found
 
@@ -119,7 +119,7 @@ def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers)
     if 2 * booleans_of(map(pattern.match, sample)).sum() > len(sample):
         return indexes
     # RE2 must read a long first word to its end, such as an object that a Java program prints.
-    if stringzilla.find(texts.codes.data, required_literal(pattern)) < 0:
+    if byte_kernels.find(texts.codes.data, required_literal(pattern)) < 0:
         return indexes[:0]
     return indexes[matching(taken(texts.array, indexes), for_whole_texts(relaxed(pattern)))]
 

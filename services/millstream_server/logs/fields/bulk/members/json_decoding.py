@@ -14,9 +14,9 @@ from typing import Any
 
 import msgspec
 import numpy as np
-import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.json_object import (
     COLON_OR_ESCAPE,
@@ -92,4 +92,4 @@ def _colons(data: bytes) -> int:
 def _contains(data: bytes, part: bytes) -> bool:
     """Like ``part in data``, but faster, especially if the first byte is absent."""
     start = data.find(part[:1])
-    return start >= 0 and stringzilla.find(data, part, start) >= 0
+    return start >= 0 and byte_kernels.find(data, part, start) >= 0

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
-import stringzilla
 
+from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import integers_of
@@ -57,6 +57,6 @@ def may_have_too_many_labels(values: pa.Array, among: Booleans) -> Booleans:
     found: Booleans = among & (sizes > SHORT_LENGTH_MAX)
     starts = bounds[:-1][found].tolist()
     ends = bounds[1:][found].tolist()
-    colons = map(stringzilla.count, repeat(data), repeat(b":"), starts, ends)
+    colons = map(byte_kernels.count, repeat(data), repeat(b":"), starts, ends)
     found[found] = sizes[found] * integers_of(colons, len(starts)) > NAMES_LENGTH_MAX
     return found
