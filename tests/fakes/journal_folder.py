@@ -27,11 +27,11 @@ class JournalFolder:
         self.program.write_text(f"#!/bin/sh\n{script}\n")
         self.program.chmod(0o755)
 
-    def write(self, *entries):
-        """Add a file, and return its path. An entry is a message, or a dictionary of fields in
-        which a list stands for a repeated field."""
+    def write(self, *entries, append_to=None):
+        """Add or extend a file, and return its path. An entry is a message, or a dictionary of
+        fields in which a list stands for a repeated field."""
         exported = b"".join(map(self._export, entries))
-        path = self.folder.with_name(f"{self._count}.journal")
+        path = append_to or self.folder.with_name(f"{self._count}.journal")
         command = [self._writer, "--split-mode=none", "--output", path, "-"]
         subprocess.run(command, input=exported, capture_output=True, check=True)
         return path.rename(self.folder / path.name)

@@ -26,6 +26,8 @@ _SINGLE_VALUED = ("PRIORITY", "SYSLOG_IDENTIFIER", "CONTAINER_NAME")
 # change when journald moves the entry from /run to /var.
 _LASTING_CURSOR_PARTS = ("b=", "m=", "t=", "x=")
 _SEQUENCE_NUMBER = re.compile(r"\bi=([0-9a-f]+)")
+_BOOT = re.compile(r"\bb=([0-9a-f]+)")
+_UPTIME = re.compile(r"\bm=([0-9a-f]+)")
 # The id of the sequence, and the boot.
 _SEQUENCE_CURSOR_PARTS = ("s=", "b=")
 _LABEL_CHARS_MAX = 255
@@ -89,6 +91,16 @@ def parse_cursor(printed: bytes) -> str:
 def is_same_entry(cursor: str, other: str) -> bool:
     """Return True if two cursors name the same entry, possibly in different journal files."""
     return cursor == other or _share(_LASTING_CURSOR_PARTS, cursor, other)
+
+
+def boot_of(cursor: str) -> str:
+    """Return the id of the boot that wrote an entry, or "" if the cursor has none."""
+    return found[1] if (found := _BOOT.search(cursor)) else ""
+
+
+def uptime_of(cursor: str) -> int:
+    """Return the microseconds from the boot to an entry, or 0 if the cursor has none."""
+    return int(found[1], 16) if (found := _UPTIME.search(cursor)) else 0
 
 
 def is_consecutive(cursor: str, following: str) -> bool:

@@ -36,6 +36,11 @@ def last_cursor() -> str:
     return _look_up()
 
 
+def last_cursor_of_boot(boot: str) -> str:
+    """Like ``last_cursor``, for the entries of one boot."""
+    return _look_up(f"_BOOT_ID={boot}")
+
+
 def cursor_at(cursor: str) -> str:
     """Return the cursor of an entry, or else of the next one, or else "". Raises CommandError."""
     return _look_up(f"--cursor={cursor}")

@@ -25,11 +25,13 @@ from millstream_server.shipper.files.store import PositionStore
 from millstream_server.shipper.journal import journalctl
 from millstream_server.shipper.journal.entries import (
     JournalEntry,
+    boot_of,
     has_hole,
     is_consecutive,
     is_same_entry,
     labels_of,
     parse_entry,
+    uptime_of,
 )
 from millstream_server.shipper.journal.printed_lines import BINARY_BYTES_MAX
 
@@ -170,21 +172,29 @@ class JournalSource:
         return self._stream
 
     def _check_cursor(self) -> None:
-        """Report a cursor whose entry is gone, and drop it unless later entries exist. After the
-        clock was set back, journalctl would otherwise skip the new entries."""
-        if not self._read_cursor:
+        """Report a cursor whose entry is gone, and move it back unless its boot has later entries.
+
+        journalctl would otherwise skip new entries. After a power failure they reuse the sequence
+        numbers of the lost ones, and after the clock was set back they have earlier times.
+        """
+        cursor = self._read_cursor
+        if not cursor:
             return
         try:
-            found = journalctl.cursor_at(self._read_cursor)
-            cause = "the journal no longer has the last entry that was read, as after a vacuum"
+            if is_same_entry(journalctl.cursor_at(cursor), cursor):
+                return
+            boot = boot_of(cursor)
+            last = boot and journalctl.last_cursor_of_boot(boot)
+            cause = (
+                "the journal no longer has the last entry that was read, as after a vacuum or a "
+                "power failure"
+            )
         except journalctl.InvalidCursorError:
-            found = ""
-            cause = f"journalctl rejects the stored cursor {self._read_cursor!r}"
-        if found and is_same_entry(found, self._read_cursor):
-            return
-        if not found:
-            self._read_cursor = ""
-        start = "the next entry that it has" if found else "the start of the journal"
+            last = ""
+            cause = f"journalctl rejects the stored cursor {cursor!r}"
+        if not last or uptime_of(last) < uptime_of(cursor):
+            self._read_cursor = last
+        start = "the next entry that it has" if last else "the start of the journal"
         self._context.report.gap(f"{cause}; continuing from {start}", is_certain=False)
 
     def _check_jump(self) -> None:

@@ -154,6 +154,24 @@ def test_a_vacuumed_cursor_is_reported_and_no_remaining_entry_is_skipped(machine
     assert machine.messages.count("possible gap: the journal no longer has the last entry") == 1
 
 
+@pytest.mark.parametrize("count", [1, 5])
+@pytest.mark.parametrize("clock_change_ms", [0, -60_000])
+def test_the_boot_after_a_power_failure_is_sent_although_it_reuses_sequence_numbers(
+    machine, journal, count, clock_change_ms
+):
+    file = journal.write("a", "b")
+    synced = file.read_bytes()
+    journal.write("lost", "lost", "lost", append_to=file)
+    assert len(machine.run()) == 5
+    file.write_bytes(synced)
+    journal.boot += 1
+    journal.time_ms += clock_change_ms
+    booting = [f"booting {number}" for number in range(count)]
+    journal.write(*booting, append_to=file)
+    assert machine.run() == booting
+    assert machine.messages.count("possible gap") == 1
+
+
 def test_a_vacuum_that_overtakes_journalctl_is_reported(machine, journal):
     # journalctl blocks within the first file, and looks for removed files every 1,024 entries.
     removed = [journal.write(*["old " * 100] * 3000), journal.write("lost")]
