@@ -180,6 +180,9 @@ test/campaigns: setup ## Check that the campaigns and the demo pass, and that th
 test/helm: setup ## Install, upgrade and roll back the chart on a temporary Kubernetes API server
 	@$(BIN)/python -m pytest tests/helm
 
+test/virtual-machine: setup ## Run one server under systemd, and the chart under a kubelet, in qemu, which needs root: ONLY
+	@$(BIN)/python -m pytest --timeout 3600 $(or $(ONLY),tests/virtual_machine)
+
 test/sql: setup ## Run the manual's recipes for SQL engines on a folder and on MinIO: PROGRAMS
 	@$(BIN)/python -m pytest tests/sql
 
