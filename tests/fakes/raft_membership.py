@@ -10,7 +10,7 @@ from millstream_raft.membership import changes
 from millstream_raft.membership.members import Membership
 from millstream_raft.storage.directory import format_node, format_non_voting
 from tests.fakes.crash_files import CrashFiles
-from tests.fakes.raft_cluster import Cluster, LayeredNode
+from tests.fakes.raft_cluster import Cluster, LayeredNode, establish
 
 
 def member_node(
@@ -29,6 +29,7 @@ def member_node(
             format_node("/raft", "sim", node_id, voters, files)
         else:
             format_non_voting("/raft", "sim", node_id, voters, files, RecoveryPoint(0, 0, 1))
+        establish("/raft", files)
     return LayeredNode(cluster, node_id, files, **options)
 
 
