@@ -1,5 +1,5 @@
-"""Runs etcd, Kubernetes' API server and its workload controllers on loopback. There is no kubelet,
-so pods are created but never run."""
+"""Runs etcd, Kubernetes' API server and its workload controllers on loopback. Without a kubelet,
+pods are created but never run."""
 
 import json
 import secrets
@@ -16,6 +16,10 @@ from tests.waiting import wait_until
 
 _PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "helm")
 _PACKAGES = "etcd kubernetes-server kubernetes-client kubernetes-helm"
+_CONTROLLERS = "statefulset,job,disruption,garbagecollector"
+_CONTROLLERS_FOR_KUBELET = (
+    "nodelifecycle,serviceaccount,endpointslice,persistentvolume-binder,pvc-protection"
+)
 TIMEOUT_S = 180
 
 
@@ -26,14 +30,26 @@ def kubectl(kubeconfig: Path, *words: str, check: bool = True) -> str:
 
 
 @contextmanager
-def control_plane(folder: Path) -> Iterator[Path]:
-    """Start the programs with their data and logs in a folder, and yield the kubeconfig's path."""
+def control_plane(folder: Path, kubelet_login: tuple[Path, Path] | None = None) -> Iterator[Path]:
+    """Start the programs with their data and logs in a folder, and yield the kubeconfig's path.
+
+    ``kubelet_login`` is the certificate and key with which the API server calls a kubelet. With it,
+    pods are also scheduled, and get volumes and endpoints.
+    """
     if missing := [name for name in _PROGRAMS if not shutil.which(name)]:
         raise FileNotFoundError(f"not installed: {', '.join(missing)} (conda-forge: {_PACKAGES})")
     authority = Authority(folder / "certificates")
     certificate, key = authority.issue("api", "127.0.0.1")
     token = secrets.token_hex()
     (folder / "tokens.csv").write_text(f"{token},admin,1,system:masters\n")
+    controllers, kubelet_options = _CONTROLLERS, []
+    if kubelet_login:
+        controllers += f",{_CONTROLLERS_FOR_KUBELET}"
+        kubelet_options = [
+            f"--kubelet-client-certificate={kubelet_login[0]}",
+            f"--kubelet-client-key={kubelet_login[1]}",
+            "--kubelet-preferred-address-types=Hostname",
+        ]
     with ExitStack() as stack:
 
         def start(program: str, *options: str) -> None:
@@ -71,6 +87,7 @@ def control_plane(folder: Path) -> Iterator[Path]:
             f"--service-account-signing-key-file={key}",
             f"--service-account-issuer={api}",
             "--service-cluster-ip-range=10.96.0.0/16",
+            *kubelet_options,
         )
         wait_until(
             lambda: kubectl(kubeconfig, "get", "--raw=/readyz", check=False) == "ok",
@@ -78,13 +95,10 @@ def control_plane(folder: Path) -> Iterator[Path]:
             pause_s=0.5,
             timeout_s=TIMEOUT_S,
         )
-        start(
-            "kube-controller-manager",
-            f"--kubeconfig={kubeconfig}",
-            "--secure-port=0",
-            "--leader-elect=false",
-            "--controllers=statefulset,job,disruption,garbagecollector",
-        )
+        as_client = (f"--kubeconfig={kubeconfig}", "--secure-port=0", "--leader-elect=false")
+        start("kube-controller-manager", *as_client, f"--controllers={controllers}")
+        if kubelet_login:
+            start("kube-scheduler", *as_client)
         yield kubeconfig
 
 
