@@ -29,8 +29,8 @@ _PAGE = ROOT / "docs/operating/one-server.md"
 
 
 def maintenance(task: str) -> list[str]:
-    """Return the commands in a row of the page's last table."""
-    [row] = [line for line in _PAGE.read_text().splitlines() if line.startswith(f"| {task} |")]
+    """Return the commands in the row of the page's last table that begins with these words."""
+    [row] = re.findall(rf"^\| \[?{task}\b.*", _PAGE.read_text(), re.MULTILINE)
     return [code for code in re.findall("`(.*?)`", row) if " " in code]
 
 

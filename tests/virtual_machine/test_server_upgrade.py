@@ -28,9 +28,7 @@ def test_an_upgrade_keeps_the_records_the_logins_and_the_backup(
         assert version not in server.run("millstream cluster describe")
         with server.writing("upgrade") as acknowledged:
             offline = f"export PIP_NO_INDEX=1 PIP_FIND_LINKS={WHEELS}"
-            server.run(
-                "\n".join([f"cd {NEW_CLONE}", offline, *maintenance("[upgrade](upgrading.md)")])
-            )
+            server.run("\n".join([f"cd {NEW_CLONE}", offline, *maintenance("upgrade")]))
         server.wait_until_healthy()
 
         assert version in server.run("millstream cluster describe")
