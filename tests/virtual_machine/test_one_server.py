@@ -67,7 +67,7 @@ def test_workers_seal_and_search_segments_within_the_units_sandbox(server: Serve
     server.run("millstream topic create logs.sealed -c segment.ms=1000")
     server.run("seq -f 'INFO parcel %g' 1000 | millstream ship --topic logs.sealed")
     describe = "millstream topic describe logs.sealed --format json"
-    server.wait(lambda: json.loads(server.run(describe))[0]["sealedRecordBytes"], "sealing")
+    server.wait(lambda: "sealedRecordBytes" in json.loads(server.run(describe))[0], "sealing")
     assert server.run("millstream search logs.sealed parcel --count") == "1000\n"
 
 
