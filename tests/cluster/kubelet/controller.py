@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 class PodStatus(NamedTuple):
-    """What the controller sees of an existing pod."""
+    """The state of an existing pod, as the controller sees it."""
 
     is_ready: bool
     is_updated: bool = True

@@ -1,4 +1,4 @@
-"""What the Dockerfile says about the processes of its image."""
+"""Reads the settings of an image's processes from the Dockerfile."""
 
 import json
 import os

@@ -83,6 +83,16 @@ def sealed_entry(key: Key, transfer: Transfer, offer: pb.ReplicatedPartition) ->
     return _entry(offer.SerializeToString())
 
 
+def _notice(
+    key: Key, round_number: int, leader_epoch: int, notice: pb.ReplicatedPartition
+) -> tuple[bytes, ...]:
+    """Encode an entry that responds to the start of a round instead of accepting it."""
+    notice.topic_id, notice.partition = key
+    notice.leader_epoch = leader_epoch
+    notice.round = round_number
+    return _entry(notice.SerializeToString())
+
+
 def divergence_entry(
     key: Key,
     round_number: int,
@@ -92,16 +102,15 @@ def divergence_entry(
     log_start_offset: int,
 ) -> tuple[bytes, ...]:
     """Encode an entry that says where the follower's log diverges from the leader's."""
-    return _entry(
+    return _notice(
+        key,
+        round_number,
+        leader_epoch,
         pb.ReplicatedPartition(
-            topic_id=key[0],
-            partition=key[1],
-            leader_epoch=leader_epoch,
-            round=round_number,
             high_watermark=high_watermark,
             log_start_offset=log_start_offset,
             divergence=pb.ReplicaDivergence(epoch=found.epoch, end_offset=found.end_offset),
-        ).SerializeToString()
+        ),
     )
 
 
@@ -109,15 +118,7 @@ def loss_epoch_entry(
     key: Key, round_number: int, leader_epoch: int, loss_epoch: int
 ) -> tuple[bytes, ...]:
     """Encode an entry that says that the follower's log is older than the leader's loss epoch."""
-    return _entry(
-        pb.ReplicatedPartition(
-            topic_id=key[0],
-            partition=key[1],
-            leader_epoch=leader_epoch,
-            round=round_number,
-            loss_epoch=loss_epoch,
-        ).SerializeToString()
-    )
+    return _notice(key, round_number, leader_epoch, pb.ReplicatedPartition(loss_epoch=loss_epoch))
 
 
 def evicted_entry(
@@ -125,18 +126,17 @@ def evicted_entry(
 ) -> tuple[bytes, ...]:
     """Encode an entry that lets the follower skip the records that the leader has evicted."""
     epochs = [pb.EvictedEpoch(epoch=epoch, start_offset=start) for epoch, start in part.epochs]
-    return _entry(
+    return _notice(
+        key,
+        round_number,
+        leader_epoch,
         pb.ReplicatedPartition(
-            topic_id=key[0],
-            partition=key[1],
-            leader_epoch=leader_epoch,
-            round=round_number,
             log_start_offset=part.start_offset,
             producers=producers,
             evicted=pb.EvictedRecords(
                 end_offset=part.end_offset, epochs=epochs, newest_ms=part.newest_ms
             ),
-        ).SerializeToString()
+        ),
     )
 
 
@@ -144,16 +144,13 @@ def error_entry(
     key: Key, round_number: int, leader_epoch: int, error: ServiceError, log_start_offset: int
 ) -> tuple[bytes, ...]:
     """Encode an entry with the error that prevents the partition from being replicated."""
-    return _entry(
+    return _notice(
+        key,
+        round_number,
+        leader_epoch,
         pb.ReplicatedPartition(
-            topic_id=key[0],
-            partition=key[1],
-            leader_epoch=leader_epoch,
-            round=round_number,
-            log_start_offset=log_start_offset,
-            error=error.reason.number,
-            message=error.message,
-        ).SerializeToString()
+            log_start_offset=log_start_offset, error=error.reason.number, message=error.message
+        ),
     )
 
 

@@ -27,7 +27,7 @@ _NUMBER_SIGN = re.compile(r" #[^\sA-Za-z#]")
 
 
 class ScalarUse(Enum):
-    """What a value is for, if its type does not say enough."""
+    """The purpose of a value, if its type does not say enough."""
 
     QUERY = auto()
     LABEL = auto()
