@@ -19,7 +19,8 @@ it looks like a first installation. A node stops when it meets another history t
 Releases up to 0.6.0 name no history, and their messages are always accepted. A history that they
 began has the id 0. So has the log of such a voter in a newer history, once a snapshot has replaced
 entry 2. After its upgrade, that voter takes the id of a history that is known to have had old
-voters. A history of empty voters never had any, so it cannot take over an upgraded cluster.
+voters. A history of empty voters can thus take over an upgraded voter only if it has received a
+message from an old one.
 """
 
 import enum
