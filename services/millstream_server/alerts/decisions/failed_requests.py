@@ -5,20 +5,27 @@ the same trace ID, so the second one is a *consequence*, and does not notify on 
 learns that from a second query, which groups its recent errors by trace ID and pattern.
 """
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import cached_property, lru_cache
 from heapq import nlargest
-from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from millstream_protocol.v1.partition_search_service_pb2 import ERROR_KIND_SERVER_SPAN
 from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.logs.derived_fields.fields import ANY_TRACE_ID
 from millstream_server.logs.fields.ids import normalized_id
-from millstream_server.logs.patterns.causes import TraceError, causes_among, is_message, kind_of
+from millstream_server.logs.patterns.causes import (
+    TraceError,
+    causes_among,
+    is_failed_response,
+    is_message,
+    kind_of,
+)
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.problems import MAY_BE_ERROR, problem_of
 from millstream_server.logs.patterns.signatures import STATUS, Signature
@@ -37,6 +44,8 @@ _CONTEXT_MS = 90_000
 _EDGE_MS = 30_000
 # If traces were cut, exceptions explain a pattern that is at most this many times as frequent.
 _CUT_RATIO_MAX = 4
+# Fewer failed requests may have had a handled exception by coincidence.
+_FATAL_REQUESTS_MIN = 3
 
 
 def traces_query(rule: EvaluatedRule, step_ms: int) -> StandingQuery:
@@ -139,32 +148,45 @@ class FailedRequests:
         """Like ``unexplained``, for a new error whose traces have only known exceptions.
 
         The program may handle such an exception, which then must not hide a new failure. It
-        therefore explains no message and no exception, and a span or an access line only if it
-        seems fatal."""
+        therefore explains no message and no exception, and a span or an access line only with
+        evidence that it is fatal."""
+        first_ms = min((each.group.first_ms for each in found), default=0)
         own = [
             each
             for each in found
             if each.problem.is_exception
             or is_message(each.error)
-            or each.trace_id not in self._fatal
+            or not self._has_fatal_exception(each.trace_id, first_ms)
         ]
         return self._despite_cut(own, found)
 
+    def _has_fatal_exception(self, trace_id: str | None, before_ms: int) -> bool:
+        """True if a trace has an exception that no request is known to have survived, and that has
+        either ended its failed server spans, or failed several requests before some time."""
+        errors = self._by_trace.get(trace_id, [])
+        servers = [each.problem for each in errors if each.error.kind == ERROR_KIND_SERVER_SPAN]
+        has_escaped = all(problem.is_exception for problem in servers)
+        return any(
+            (has_escaped and each.problem in servers)
+            or bisect_left(failures_ms, before_ms) >= _FATAL_REQUESTS_MIN
+            for each in errors
+            if (failures_ms := self._failures_ms.get(each.problem)) is not None
+        )
+
     @cached_property
-    def _fatal(self) -> set[str | None]:
-        """The traces with an exception that no request is known to have survived."""
-        traced = list(chain.from_iterable(self._by_trace.values()))
-        failed = {each.trace_id for each in traced if not each.problem.is_exception}
-        survived = {
-            each.problem
-            for each in traced
-            if each.trace_id not in failed and each.group.first_ms in self._inner_ms
-        }
-        return {
-            each.trace_id
-            for each in traced
-            if each.problem.is_exception and each.problem not in survived
-        }
+    def _failures_ms(self) -> dict[Signature, list[int]]:
+        """For each exception that no request is known to have survived, the sorted times at which
+        its requests have failed."""
+        failures_ms: defaultdict[Signature, list[int]] = defaultdict(list)
+        survived = set()
+        for errors in self._by_trace.values():
+            times_ms = [each.group.first_ms for each in errors if is_failed_response(each.error)]
+            raised = {each.problem: each for each in errors if each.problem.is_exception}
+            for problem, each in raised.items():
+                failures_ms[problem] += [max(times_ms)] if times_ms else []
+                if not times_ms and each.group.first_ms in self._inner_ms:
+                    survived.add(problem)
+        return {each: sorted(times) for each, times in failures_ms.items() if each not in survived}
 
     def _despite_cut(self, own: list[Occurrence], found: list[Occurrence]) -> list[Occurrence]:
         """If traces were cut, the consequences among an error's occurrences stand for the others

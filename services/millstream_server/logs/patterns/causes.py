@@ -46,6 +46,13 @@ def is_message(error: TraceError) -> bool:
     return not error.pattern.is_exception and not _vagueness(error)
 
 
+def is_failed_response(error: TraceError) -> bool:
+    """True for a server's span or an access line without an exception. Unlike other errors, it
+    proves that a request has failed."""
+    kinds = (pb.ERROR_KIND_SERVER_SPAN, pb.ERROR_KIND_RESPONSE)
+    return not error.pattern.is_exception and _vagueness(error) in kinds
+
+
 def precedence(error: TraceError) -> tuple[int, int, Signature]:
     """Sort the most telling error first: an exception, then a program's own message, then a span,
     and then an access line. Of two similar errors, the earlier one is first. The spans of servers

@@ -259,7 +259,8 @@ def test_a_former_consequence_notifies_once_it_occurs_alone(trace_id, late_s, ha
 
 def test_a_consequence_of_a_known_exception_is_silent_and_leaves_the_state_with_the_baseline():
     world = Requests(baseline_ms=120_000)
-    world.fail(-20, BUG, SEND)
+    for time_s in (-20, -19, -18):
+        world.fail(time_s, BUG, SEND)
     world.fail(1, BUG, ACCESS)
     assert (world.notified(60), len(world.machine.state.undecided)) == ([], 1)
     assert (world.notified(300), world.machine.state.undecided) == ([], {})
@@ -289,6 +290,46 @@ def test_an_exception_that_requests_survive_does_not_hide_a_new_status(first_s):
     for time_s in range(201, 400, 7):
         world.fail(time_s, BUG, ACCESS, SEND, trace_id=f"{time_s:032x}")
     assert world.notified(400) == [(ACCESS, [SEND])]
+
+
+@pytest.mark.parametrize("span", ["", "server", "internal"])
+@pytest.mark.parametrize("requests", [1, 5])
+@pytest.mark.parametrize("handled_in", ["", "client"])
+def test_a_known_exception_of_a_quiet_service_does_not_hide_a_new_status(
+    span, requests, handled_in
+):
+    world = Requests()
+    world.fail(-500, BUG)
+    for time_s in range(1, 1 + requests):
+        world.fail(time_s, BUG, span=handled_in)
+        world.fail(time_s, ACCESS, span=span)
+    assert world.notified(400) == world.backtest(400) == [(ACCESS, [])]
+
+
+def test_new_failures_beside_a_known_exception_do_not_explain_each_other():
+    world = Requests()
+    world.fail(-500, BUG)
+    for time_s in range(1, 9):
+        world.fail(time_s, BUG, ACCESS if time_s % 2 else SEND)
+    assert world.notified(400) == [(ACCESS, []), (SEND, [])]
+
+
+def test_the_failed_span_of_a_handled_call_does_not_make_its_exception_fatal():
+    world = Requests()
+    for time_s in range(-500, 10, 3):
+        world.fail(time_s, BUG)
+        world.fail(time_s, TASK, span="client")
+    world.fail(1, ACCESS)
+    assert world.notified(100) == [(ACCESS, [TASK])]
+
+
+@pytest.mark.parametrize("has_caller", [False, True])
+def test_a_known_exception_explains_only_the_request_that_it_has_ended(has_caller):
+    world = Requests()
+    world.fail(-500, BUG)
+    world.fail(1, BUG, span="server")
+    world.fail(1, ACCESS, span="server" if has_caller else "")
+    assert world.notified(400) == ([(ACCESS, [])] if has_caller else [])
 
 
 @pytest.mark.parametrize("late_s", [0, 6])
