@@ -31,7 +31,7 @@ from millstream_server.logs.derived_fields.routes import (
     routes_in,
 )
 from millstream_server.logs.fields.as_written import kept_by, written_place
-from millstream_server.logs.fields.ids import TRACE_ID_NAMES, normalized_id
+from millstream_server.logs.fields.ids import TRACE_ID_NAMES, decoded_id, normalized_id
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.members import as_text
@@ -134,21 +134,21 @@ class RouteField(RequestField):
 
 
 class TraceField(RequestField):
-    """The trace ID under any of its usual names, as it is written. Placeholders are skipped. No
-    query can name this field, which links the errors of a request."""
+    """The trace ID under any of its usual names, as it is written unless it is decimal.
+    Placeholders are skipped. No query can name this field, which links the errors of a request."""
 
     def __init__(self) -> None:
         super().__init__(TRACE_ID_NAMES[0])
         self.sources = {name: LineField(name) for name in TRACE_ID_NAMES}
 
     def values_in(self, name: str, texts: Iterable[str]) -> list[str | None]:
-        return [text if normalized_id(text) else None for text in texts]
+        return [decoded_id(name, text) if normalized_id(text) else None for text in texts]
 
     def first_text(self, line: ParsedLine) -> str | None:
         return self.first_in(self.sources, line)
 
     def spelled_part(self, text: str) -> str:
-        return text
+        return ""  # The line may have the ID as a decimal number.
 
 
 class ServerField(LineField):

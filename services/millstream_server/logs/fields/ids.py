@@ -30,6 +30,16 @@ _DIGITS_MIN = 12
 _HEXADECIMAL = re.compile(f"[0-9a-f]{{{_DIGITS_MIN},{TRACE_ID_LENGTH}}}")
 # https://www.w3.org/TR/trace-context/#traceparent-header
 _TRACEPARENT = re.compile(r"(?i)[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}")
+#: Datadog writes a trace ID of 64 bits in this field as a decimal number.
+DECIMAL_ID_NAME = "dd.trace_id"
+_DECIMAL = re.compile("[1-9][0-9]{0,19}")
+
+
+def decoded_id(name: str, text: str | None) -> str | None:
+    """Return the text of a field with an ID, but a decimal trace ID as a span would have it."""
+    if name == DECIMAL_ID_NAME and text and _DECIMAL.fullmatch(text):
+        return f"{int(text):0{TRACE_ID_LENGTH}x}"
+    return text
 
 
 def normalized_id(text: str | None) -> str | None:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 from millstream_server.logs.fields.ids import (
+    DECIMAL_ID_NAME,
     ID_NAMES,
     TRACE_ID_NAMES,
     hexadecimal_id,
@@ -50,8 +51,8 @@ def query_for(wanted_id: str) -> str:
 
 
 def _terms_for_spellings(trace_id: str) -> Iterator[str]:
-    """Yield terms for a trace id as OTLP, Zipkin and Jaeger write it. Leaders of version 0.6.0 find
-    only the spelling that a term names."""
+    """Yield terms for a trace id as OTLP, Zipkin, Jaeger and Datadog write it. Leaders of version
+    0.6.0 find only the spelling that a term names."""
     shortest = shortest_spelling(trace_id)
     zipkin = shortest.zfill(_DIGITS_OF_64_BITS) if len(shortest) <= _DIGITS_OF_64_BITS else trace_id
     # As a word, a padded counter would also find the id of a span.
@@ -62,6 +63,8 @@ def _terms_for_spellings(trace_id: str) -> Iterator[str]:
             yield f"word=<{spelling}>"
     if len(shortest) < _UNIQUE_ID_LENGTH:
         yield from (f"{name}={shortest}" for name in TRACE_ID_NAMES)
+    if len(shortest) <= _DIGITS_OF_64_BITS:
+        yield f"{DECIMAL_ID_NAME}={int(trace_id, 16)}"
 
 
 def span_query_for(wanted_id: str) -> str:

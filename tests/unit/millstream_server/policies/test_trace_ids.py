@@ -58,6 +58,18 @@ def test_only_a_confirmed_sample_follows_a_traceparent(in_columns, is_confirmed)
     assert kept_lines(rule, lines, in_columns) == expected
 
 
+@pytest.mark.parametrize("in_columns", [False, True])
+@pytest.mark.parametrize("is_confirmed", [False, True])
+@pytest.mark.parametrize("kind", [str, int])
+def test_only_a_confirmed_sample_reads_the_id_of_datadog_as_decimal(in_columns, is_confirmed, kind):
+    padded = [group[2] for group in spellings(20)]
+    lines = [{"dd": {"trace_id": kind(int(text, 16))}} for text in padded]
+    ids = padded if is_confirmed else [str(int(text, 16)) for text in padded]
+    expected = [line for line, text in zip(lines, ids, strict=True) if id_position(text) < 0.5]
+    rule = PolicyRule("p", "", 0.5, reads_schemas=is_confirmed)
+    assert kept_lines(rule, lines, in_columns) == expected
+
+
 def test_a_condition_compares_a_trace_id_literally():
     text = json.dumps({"trace_id": "14b60fd9ae504820".zfill(32)})
     assert effects("trace_id=14b60fd9ae504820", text) == (False, False)

@@ -15,6 +15,7 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.policies.risks import definition_warnings
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query
+from millstream_server.search.traces.query import query_for
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 
@@ -78,6 +79,16 @@ async def test_hits_and_counts_agree_about_the_spellings(logs, query, expected):
     for log in logs:
         [counted] = (await log.search(query, count={})).counts
         assert len((await log.search(query)).hits) == counted.count == 30 * expected
+
+
+@pytest.mark.parametrize("spelling", [JAEGER, PADDED])
+@pytest.mark.parametrize("kind", [str, int])
+async def test_a_trace_includes_the_lines_with_its_decimal_id_of_datadog(spelling, kind, tmp_path):
+    number = int(JAEGER, 16)
+    lines = [json.dumps({"dd": {"trace_id": kind(each)}}).encode() for each in (number, number + 1)]
+    batches = [stored_batch([(at, 1000, None, line, []) for at, line in enumerate(lines)])]
+    for log in (UnsealedLog(batches), SealedLog(tmp_path, batches)):
+        assert len((await log.search(query_for(spelling))).hits) == 1
 
 
 def test_the_index_is_asked_for_the_digits_without_their_padding():

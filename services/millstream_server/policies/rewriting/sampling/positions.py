@@ -21,7 +21,7 @@ from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.constant_ids import may_be_constant
-from millstream_server.logs.fields.ids import GROUPING_NAMES, normalized_id
+from millstream_server.logs.fields.ids import GROUPING_NAMES, decoded_id, normalized_id
 from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.search.scan.selected_rows import SelectedRows
@@ -41,10 +41,18 @@ class Grouping(NamedTuple):
     normalize: Callable[[str | None], str | None]
     #: True if an ID that may be a constant gets a new position every minute.
     moves_doubtful_ids: bool = True
+    #: True if a decimal trace ID has the position of its hexadecimal spelling.
+    decodes_ids: bool = False
+
+    def group_of(self, field: LineField, text: str | None) -> int:
+        """Return the group for a field's text, or ``_NO_GROUP``."""
+        return _group_of(self.normalize(decoded_id(field.name, text) if self.decodes_ids else text))
 
 
 #: The last field keeps the pieces of a long line together.
-BY_IDS = Grouping(tuple(map(LineField, (*GROUPING_NAMES, SPLIT_HEADER))), normalized_id)
+BY_IDS = Grouping(
+    tuple(map(LineField, (*GROUPING_NAMES, SPLIT_HEADER))), normalized_id, decodes_ids=True
+)
 
 
 class Sample(NamedTuple):
@@ -106,8 +114,7 @@ def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> In
 
 
 def _group_of_line(line: ParsedLine, grouping: Grouping) -> int:
-    fields, normalize, _ = grouping
-    groups = (_group_of(normalize(field.read(line).main_text)) for field in fields)
+    groups = (grouping.group_of(field, field.read(line).main_text) for field in grouping.fields)
     return next((group for group in groups if group != _NO_GROUP), _NO_GROUP)
 
 
@@ -116,10 +123,10 @@ def _groups_by(
 ) -> Integers:
     """Return a checksum of the field's value for each wanted row, or ``_NO_GROUP``."""
     cells = rows.table([field.name]).cells(field.name)
-    ids = map(grouping.normalize, map(_text_of, cells.distinct))
-    groups = integers_of(map(_group_of, ids), len(cells.distinct))[cells.codes]
+    distinct = (grouping.group_of(field, _text_of(cell)) for cell in cells.distinct)
+    groups = integers_of(distinct, len(cells.distinct))[cells.codes]
     for index in rows.one_by_one(cells.irregular() & is_wanted):
-        groups[index] = _group_of(grouping.normalize(field.read(rows.line(index)).main_text))
+        groups[index] = grouping.group_of(field, field.read(rows.line(index)).main_text)
     return groups[is_wanted]
 
 

@@ -118,6 +118,16 @@ async def test_a_line_and_its_span_in_another_topic_are_one_occurrence_with_cons
     assert not result.progress.warnings
 
 
+@pytest.mark.parametrize("requests", [1, 200])
+@pytest.mark.parametrize("kind", [str, int])
+async def test_the_decimal_id_of_datadog_links_a_line_to_its_span(kind, requests):
+    lines = []
+    for number in range(0xABC << 52, (0xABC << 52) + requests):
+        lines += [span(PAY, f"{number:032x}"), error("Failed", dd={"trace_id": kind(number)})]
+    result = await listed(MemoryCluster(logs=[lines]))
+    assert figures(result) == {PAY: (requests, requests, {"Failed": requests})}
+
+
 @pytest.mark.parametrize("requests", [1, 30, 200])
 @pytest.mark.parametrize("name", TRACE_ID_NAMES[1:])
 async def test_every_usual_name_of_a_trace_id_links_errors(name, requests):
