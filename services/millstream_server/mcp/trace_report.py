@@ -33,9 +33,12 @@ def add_trace(report: Report, trace: Trace, skip: int, limit: int) -> None:
     for label, index in () if skip else highlights(trace.rows):
         row = trace.rows[index]
         self_ms = "unknown" if row.is_self_unknown else _milliseconds(row.self_ns)
+        name = f"{row.service} {row.text}"
+        step = f"{name}, self_ms {self_ms}"
+        if label == "Slowest" and row.is_wait_slowest:
+            step = f"the wait before {name}, waited_ms {_milliseconds(row.waited_ns)}"
         report.warnings.append(
-            f"{label} step, at skip={index}: {row.service} {row.text}, self_ms {self_ms}, "
-            f"ref {_reference(row)}. {row.detail}".rstrip()
+            f"{label} step, at skip={index}: {step}, ref {_reference(row)}. {row.detail}".rstrip()
         )
     report.show_page(trace.rows, skip, limit)
     report.rows = list(map(_row, trace.rows[skip : skip + limit]))

@@ -69,7 +69,8 @@ class TraceRow:
     #: For a consumer's span: the time for which its record waited, and the attempt, from 1.
     waited_ns: int | None
     attempt: int | None
-    #: The row has the largest ``self_ns``, or the largest duration in a request without spans.
+    #: The row has the largest ``self_ns`` or the longest wait, or the largest duration in a request
+    #: without spans.
     is_slowest: bool
     #: The place of the stored line. The topic is empty for a missing span.
     topic: str
@@ -85,6 +86,8 @@ class TraceRow:
     omitted_links: int = 0
     #: The number of spans below this row that a large trace omits. ``self_ns`` excludes their time.
     omitted_spans: int = 0
+    #: With ``is_slowest``: the slow part is ``waited_ns``, and not the span's own time.
+    is_wait_slowest: bool = False
 
     @property
     def has_failed(self) -> bool:
@@ -203,4 +206,5 @@ def _row_from_proto(row: pb.TraceRow) -> TraceRow:
         omitted_events=row.omitted_events,
         omitted_links=row.omitted_links,
         omitted_spans=row.omitted_spans,
+        is_wait_slowest=row.is_wait_slowest,
     )

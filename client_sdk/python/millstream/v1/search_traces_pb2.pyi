@@ -113,6 +113,7 @@ class TraceRow(_message.Message):
     OMITTED_EVENTS_FIELD_NUMBER: _builtins.int
     OMITTED_LINKS_FIELD_NUMBER: _builtins.int
     OMITTED_SPANS_FIELD_NUMBER: _builtins.int
+    IS_WAIT_SLOWEST_FIELD_NUMBER: _builtins.int
     kind: Global___TraceRowKind.ValueType
     """The kind of the row."""
     depth: _builtins.int
@@ -142,7 +143,7 @@ class TraceRow(_message.Message):
     attempt: _builtins.int
     """For a consumer's span: the number of the attempt, from 1. Zero if unknown."""
     is_slowest: _builtins.bool
-    """The row is the slowest step: it has the largest `self_ns`, or the largest duration in a request without spans."""
+    """The row is the slowest step: it has the largest `self_ns` or the longest wait, or the largest duration in a request without spans."""
     topic: _builtins.str
     """Topic of the stored line, which a search with `SearchRequest.offsets` returns. Empty for a missing span."""
     partition: _builtins.int
@@ -157,6 +158,8 @@ class TraceRow(_message.Message):
     """Likewise, the number of further links."""
     omitted_spans: _builtins.int
     """The number of spans whose nearest shown ancestor is this row, and that a large trace omits. `self_ns` excludes their time."""
+    is_wait_slowest: _builtins.bool
+    """With `is_slowest`: the slow part is the wait before the span, `waited_ns`, and not its own time."""
     @_builtins.property
     def events(self) -> _containers.RepeatedCompositeFieldContainer[Global___TraceEvent]:
         """The events of a span, sorted by time."""
@@ -192,10 +195,11 @@ class TraceRow(_message.Message):
         omitted_events: _builtins.int = ...,
         omitted_links: _builtins.int = ...,
         omitted_spans: _builtins.int = ...,
+        is_wait_slowest: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_duration_ns", b"_duration_ns", "_waited_ns", b"_waited_ns", "duration_ns", b"duration_ns", "waited_ns", b"waited_ns"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_duration_ns", b"_duration_ns", "_waited_ns", b"_waited_ns", "attempt", b"attempt", "clock_shift_ns", b"clock_shift_ns", "depth", b"depth", "detail", b"detail", "duration_ns", b"duration_ns", "events", b"events", "is_self_unknown", b"is_self_unknown", "is_slowest", b"is_slowest", "kind", b"kind", "level", b"level", "links", b"links", "offset", b"offset", "omitted_events", b"omitted_events", "omitted_links", b"omitted_links", "omitted_spans", b"omitted_spans", "partition", b"partition", "self_ns", b"self_ns", "service", b"service", "span_id", b"span_id", "span_kind", b"span_kind", "start_ns", b"start_ns", "text", b"text", "topic", b"topic", "waited_ns", b"waited_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_duration_ns", b"_duration_ns", "_waited_ns", b"_waited_ns", "attempt", b"attempt", "clock_shift_ns", b"clock_shift_ns", "depth", b"depth", "detail", b"detail", "duration_ns", b"duration_ns", "events", b"events", "is_self_unknown", b"is_self_unknown", "is_slowest", b"is_slowest", "is_wait_slowest", b"is_wait_slowest", "kind", b"kind", "level", b"level", "links", b"links", "offset", b"offset", "omitted_events", b"omitted_events", "omitted_links", b"omitted_links", "omitted_spans", b"omitted_spans", "partition", b"partition", "self_ns", b"self_ns", "service", b"service", "span_id", b"span_id", "span_kind", b"span_kind", "start_ns", b"start_ns", "text", b"text", "topic", b"topic", "waited_ns", b"waited_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__duration_ns: _TypeAlias = _typing.Literal["duration_ns"]  # noqa: Y015
     _WhichOneofArgType__duration_ns: _TypeAlias = _typing.Literal["_duration_ns", b"_duration_ns"]  # noqa: Y015

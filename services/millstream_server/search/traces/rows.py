@@ -80,6 +80,8 @@ class Row(Struct, eq=False):
     shift_ns: int = 0
     self_ns: int = 0
     is_self_unknown: bool = False
+    #: The part of ``waited_ns`` that counts for the slowest step.
+    idle_ns: int = 0
     events: tuple[Event, ...] = ()
     links: tuple[Link, ...] = ()
     omitted_events: int = 0
@@ -92,6 +94,11 @@ class Row(Struct, eq=False):
     def end_ns(self) -> int:
         """The end, which is the start for a row without a duration."""
         return self.start_ns + (self.duration_ns or 0)
+
+    @property
+    def cost_ns(self) -> int:
+        """The time by which spans compete to be the slowest step: their own time or their wait."""
+        return max((self.duration_ns or 0) if self.is_self_unknown else self.self_ns, self.idle_ns)
 
     @property
     def has_failed(self) -> bool:

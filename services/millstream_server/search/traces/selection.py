@@ -2,6 +2,7 @@
 
 from collections.abc import Generator, Sequence
 from itertools import chain, zip_longest
+from operator import attrgetter
 
 from millstream_server.search.traces.rows import SPAN, Row
 
@@ -13,7 +14,7 @@ def spans_to_hide(spans: Sequence[Row], count: int) -> Generator[None, None, set
     for span in spans:
         parents.update((child, span) for child in span.children if child.kind == SPAN)
         yield
-    slowest = sorted(spans, key=_cost_ns, reverse=True)
+    slowest = sorted(spans, key=attrgetter("cost_ns"), reverse=True)
     yield
     failed = [span for span in slowest if span.has_failed]
     hidden = set(spans)
@@ -26,7 +27,3 @@ def spans_to_hide(spans: Sequence[Row], count: int) -> Generator[None, None, set
             row = parents.get(row)
         yield
     return hidden
-
-
-def _cost_ns(span: Row) -> int:
-    return (span.duration_ns or 0) if span.is_self_unknown else span.self_ns

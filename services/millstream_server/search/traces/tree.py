@@ -9,7 +9,7 @@ from millstream_server.logs.formats.times import SECOND_NS
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.traces.annotations import Event
 from millstream_server.search.traces.clocks import align_children
-from millstream_server.search.traces.deliveries import describe_deliveries
+from millstream_server.search.traces.deliveries import describe_deliveries, set_idle_times
 from millstream_server.search.traces.lines import attach_lines
 from millstream_server.search.traces.own_times import set_own_times
 from millstream_server.search.traces.parents import SpanForest
@@ -182,6 +182,7 @@ class TraceTree:
                 "Own times and the slowest step are estimates. They assume that a missing span is "
                 "a child of the shortest span that encloses its rows."
             )
+        yield from set_idle_times(self._spans, self._start_ns)
         self._choose_slowest()
         yield from self._keep_lines_within_extent()
         if len(self._spans) > SPANS_MAX:
@@ -201,8 +202,8 @@ class TraceTree:
                 "of the trace."
             )
             return
-        slowest = max(self._spans, key=attrgetter("self_ns"))
-        self._slowest = slowest if slowest.self_ns else None
+        slowest = max(self._spans, key=attrgetter("cost_ns"))
+        self._slowest = slowest if slowest.cost_ns else None
 
     def _set_extent(self, rows: Sequence[Row]) -> None:
         self._start_ns = min(map(_start_of, rows))
@@ -301,6 +302,7 @@ class TraceTree:
             waited_ns=row.waited_ns,
             attempt=row.attempt,
             is_slowest=row is self._slowest,
+            is_wait_slowest=row is self._slowest and row.idle_ns > row.self_ns,
             topic=row.topic,
             partition=row.partition,
             offset=row.offset,

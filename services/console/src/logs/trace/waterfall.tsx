@@ -120,15 +120,17 @@ export function Waterfall({ entries, summary }: Props) {
 }
 
 function SlowestStep({ entry: { row }, onJump }: { entry: Entry; onJump: () => void }) {
-  const hasChildTime = row.selfNs > 0 && row.selfNs < (row.durationNs ?? 0);
+  const hasChildTime = !row.isWaitSlowest && row.selfNs > 0 && row.selfNs < (row.durationNs ?? 0);
+  const timeNs = row.isWaitSlowest ? row.waitedNs : row.selfNs || row.durationNs;
   return (
     <section className="slowest-step" aria-label="Slowest step">
       <Timer aria-hidden />
       <div>
         <p>
-          Slowest step: <strong>{oneLine(row.text, TEXT_LENGTH_MAX)}</strong>
+          Slowest step: {row.isWaitSlowest && "the wait before "}
+          <strong>{oneLine(row.text, TEXT_LENGTH_MAX)}</strong>
           {row.service && ` in ${oneLine(row.service, TEXT_LENGTH_MAX)}`},{" "}
-          <strong>{nsText(row.selfNs || (row.durationNs ?? 0))}</strong>
+          <strong>{nsText(timeNs ?? 0)}</strong>
           {hasChildTime && " without its child spans"}
         </p>
         {row.detail && <code>{oneLine(row.detail, TEXT_LENGTH_MAX)}</code>}

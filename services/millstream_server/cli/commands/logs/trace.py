@@ -53,8 +53,8 @@ def trace(
     """Show the spans and log lines of one request.
 
     Spans form a waterfall, with each log line, event (◆) and link (→) under its span. The slowest
-    step is the span that spent the most time outside of its children. A request without spans is a
-    list of its lines.
+    step is the span that spent the most time outside of its children, or the longest wait of a job.
+    A request without spans is a list of its lines.
     Times and exit codes are those of `millstream search`. For example:
 
         millstream trace 4bf92f3577b34da6a3ce929d0e0e4736

@@ -238,6 +238,35 @@ def test_waits_and_attempts_come_from_attributes_or_from_the_tree():
     assert found == [(98, 1), (198, 2), (298, 1), (398, 3), (7, 4)]
 
 
+@pytest.mark.parametrize(
+    ("attempts", "expected"),
+    [
+        ([(7000, 10)], ("job 7000", True)),
+        ([(15, 10)], ("root", False)),
+        ([(100, 500)], ("job 100", False)),
+        ([(10, 500), (520, 10)], ("job 10", False)),
+        ([(10, 500), (7000, 10)], ("job 7000", True)),
+    ],
+)
+@pytest.mark.parametrize("spans_max", [3, 100])
+def test_a_wait_can_be_the_slowest_step_without_the_work_before_it(
+    attempts, expected, spans_max, monkeypatch
+):
+    monkeypatch.setattr(limits, "SPANS_MAX", spans_max)
+    built = Built(
+        span("root", "", 0, 22, "server"),
+        span("send", "root", 0, 2, "producer"),
+        *(span(f"job {at}", "send", at, ms, "consumer") for at, ms in attempts),
+    )
+    assert [(row.text, row.is_wait_slowest) for row in built.rows if row.is_slowest] == [expected]
+
+
+def test_a_wait_before_the_trace_is_not_its_slowest_step():
+    stated = {"messaging.millstream.wait_ms": 60_000}
+    built = Built(span("job", "", 0, 30, "consumer", attributes=stated), span("sql", "job", 5, 20))
+    assert [row.text for row in built.rows if row.is_slowest] == ["sql"]
+
+
 def test_an_access_line_with_whole_seconds_spans_its_request_and_comes_last():
     built = Built(line("a", 600), line("access", 2000, duration_ms=1693), line("b", 2244))
     assert built.outline == ["a", "b", "access"]

@@ -53,6 +53,7 @@ def row_object(row: TraceRow, trace: Trace) -> dict[str, object]:
         "spanId": row.span_id,
         "spanKind": row.span_kind,
         "isSlowest": row.is_slowest,
+        "isWaitSlowest": row.is_wait_slowest or None,
         "waitedNs": row.waited_ns,
         "attempt": row.attempt,
         "clockShiftNs": row.clock_shift_ns or None,
@@ -87,7 +88,9 @@ def waterfall(trace: Trace, width: int) -> Iterator[list[Fragment]]:
     for label, index in highlights(trace.rows):
         row = trace.rows[index]
         text = f"{row.service} {row.text}"
-        if label == "Slowest":
+        if label == "Slowest" and row.is_wait_slowest:
+            text += f", waited {_duration(row.waited_ns or 0)} before it started"
+        elif label == "Slowest":
             text += f", {_duration(row.self_ns or row.duration_ns or 0)}"
             if row.self_ns and row.self_ns != row.duration_ns:
                 text += " without its child spans"

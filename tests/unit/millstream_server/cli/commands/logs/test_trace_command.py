@@ -41,12 +41,19 @@ ANNOTATIONS = {
     "links": [{"trace_id": "c" * 32, "span_id": "d" * 16}],
 }
 
+DELAYED = "e1" * 16
+DELAYED_JOB = [
+    span("send", "", 0, 20, "producer", trace_id=DELAYED),
+    span("job", "send", 7020, 10, "consumer", trace_id=DELAYED),
+]
+
 
 @pytest.fixture(scope="module")
 def address():
     with Cluster() as cluster:
         with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
-            for time_ms, value in [*RECORDS, span("batch", ms=1000, trace_id=BATCH, **ANNOTATIONS)]:
+            batch = span("batch", ms=1000, trace_id=BATCH, **ANNOTATIONS)
+            for time_ms, value in [*RECORDS, batch, *DELAYED_JOB]:
                 producer.send("logs", value, partition=0, timestamp_ms=time_ms)
         yield cluster.bootstrap_servers
 
@@ -91,6 +98,13 @@ def test_the_waterfall_marks_the_slowest_step_failures_and_waits(found):
     assert totals.startswith("5 spans (2 failed) and 1 line from 2 services in 1 s")
     assert slowest == "Slowest: shop SELECT, 500 ms: SELECT * FROM stock"
     assert failed == r"Failed:  mail\x07 job: OBEY me"
+
+
+def test_the_terminal_and_mcp_name_a_wait_as_the_slowest_step(address):
+    *_, slowest = waterfall(millstream.search_trace(DELAYED, bootstrap_servers=address), 80)
+    assert painted(slowest, False) == "Slowest: shop job, waited 7 s before it started"
+    [slowest] = asyncio.run(follow(address, DELAYED)).warnings
+    assert slowest.startswith("Slowest step, at skip=1: the wait before shop job, waited_ms 7000.0")
 
 
 @pytest.mark.parametrize("width", [50, 80])
