@@ -22,6 +22,8 @@ from confluent_kafka.schema_registry import (
     SchemaReference,
     SchemaRegistryClient,
     header_schema_id_serializer,
+    record_subject_name_strategy,
+    topic_record_subject_name_strategy,
 )
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
@@ -45,6 +47,7 @@ from millstream import (
     UndecodableRecordError,
     UnknownResourceError,
     UnknownTopicError,
+    search,
 )
 from millstream._client.async_client import AsyncClient
 from millstream._client.schema_methods import GET_SCHEMA
@@ -55,6 +58,7 @@ from millstream.v1 import queue_service_pb2 as queue_pb
 from millstream.v1.erasure_service_pb2 import EraseRequest, PlanErasureRequest
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream_server.alerts.serving import servicer as alert_servicer
+from tests.cluster import loki_queries
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.erasing import command_runner
 from tests.cluster.manual import ROOT
@@ -737,3 +741,77 @@ def test_a_renamed_field_warns_in_searches_and_rules_and_stops_an_erasure(
         "erase", "users", "mail=ann", "--yes", "--ignore-schema-versions"
     )
     assert "1 matching record" in run("erase", "users", covering, "--yes")
+
+
+def send_user(registry, producer, topic, name, strategy=None, part=MessageField.VALUE):
+    """Send a record whose field is ``mail``, or ``email`` with that alias."""
+    aliases = ["mail"] * (name == "email")
+    schema = json.dumps(record(f"Of_{topic}", field(name, "string", aliases=aliases)))
+    serializer = AvroSerializer(
+        registry, schema, conf={"subject.name.strategy": strategy} if strategy else None
+    )
+    data = serializer({name: "ann"}, SerializationContext(topic, part))
+    key, value = (data, b"a value") if part == MessageField.KEY else (None, data)
+    producer.send(topic, value, key=key).result()
+
+
+@pytest.mark.parametrize("topic", ["by_record", "deleted"])
+def test_every_entrance_warns_of_a_version_that_no_subject_of_the_topic_lists(
+    cluster, registry, producer, capsys, monkeypatch, topic
+):
+    monkeypatch.setattr(alert_servicer, "_FIELD_CHECK_S", LIMIT_S)
+    run = partial(command_runner(capsys), cluster)
+    for name in "mail", "email":
+        strategy = record_subject_name_strategy if topic == "by_record" else None
+        send_user(registry, producer, topic, name, strategy)
+    if topic == "deleted":
+        registry.delete_version("deleted-value", 1)
+        registry.delete_version("deleted-value", 1, permanent=True)
+
+    def logql(query):
+        query = query.replace("LINES", f'{{topic="{topic}"}} | json')
+        reply = loki_queries.get(cluster.bootstrap_servers, "query_range", query=query)
+        return " ".join(reply.json.get("warnings", ()))
+
+    outputs = {
+        "search": run("search", topic, "email=ann"),
+        "statistics": run("search", topic, "--stats", "distinct(email)"),
+        "export": run("search", topic, "--format", "csv", "--fields", "email"),
+        "fields": run("fields", topic, "--field", "email"),
+        "patterns": run("patterns", topic, "email=ann"),
+        "sql": run("sql", "select count(email) from logs", "--topics", topic),
+        "new rule": run("alert", "create", topic, topic, "email=ann", "--above", "5"),
+        "rule test": run("alert", "test", topic),
+        "erasure": run("erase", topic, "email=ann", "--dry-run"),
+        "log query": logql('LINES | email="ann"'),
+        "metric query": logql("sum by (email) (count_over_time(LINES [1h]))"),
+    }
+    cause = f"versions of {topic} have the field email under the name mail"
+    assert [name for name, text in outputs.items() if cause not in text] == []
+    wait_until(lambda: cause in run("alert", "describe", topic), "a rule's warning", pause_s=0.2)
+    assert "nothing was erased, because" in run("erase", topic, "email=ann", "--yes", fails=True)
+    assert logql('LINES | email="ann" or mail="ann"') == ""
+    assert "2 matching records" in run("erase", topic, "email=ann OR mail=ann", "--yes")
+
+
+def test_a_renamed_field_of_a_key_warns_under_the_topic_record_name_strategy(
+    cluster, registry, producer, capsys
+):
+    strategy = topic_record_subject_name_strategy
+    for name in "mail", "email":
+        send_user(registry, producer, "keyed", name, strategy, MessageField.KEY)
+    found = command_runner(capsys)(cluster, "search", "keyed", "@key.email=ann")
+    assert "(@key.email=ann OR @key.mail=ann)" in found
+
+
+@pytest.mark.parametrize("strategy", [None, record_subject_name_strategy])
+def test_a_search_that_follows_warns_of_a_version_that_is_registered_later(
+    client, registry, producer, strategy
+):
+    topic = f"followed{next(_numbers)}"
+    send_user(registry, producer, topic, "mail", strategy)
+    with search(topic, "mail=ann", follow=True, **client) as found:
+        reports = (page.progress for page in found.pages() if page.progress.following)
+        assert next(reports).warnings == ()
+        send_user(registry, producer, topic, "email", strategy)
+        assert any("(mail=ann OR email=ann)" in str(each.warnings) for each in islice(reports, 6))

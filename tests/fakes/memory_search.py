@@ -15,6 +15,7 @@ from millstream_server.search.gather.request import starting_position
 from millstream_server.search.gather.search import Search
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.schema_versions.advice import FieldUses
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import (
     catalog_with,
@@ -70,10 +71,20 @@ class MemoryCluster:
             memory_bytes=self.memory_bytes,
             log_topics=LogTopics(),
             routing=SimpleNamespace(image=image),
+            versions=None,
         )
         memory = MergeMemory(self.memory_bytes)
         search = Search(
-            context, self, memory, request, None, position, [], aggregation, logql=logql
+            context,
+            self,
+            memory,
+            request,
+            None,
+            position,
+            [],
+            FieldUses(""),
+            aggregation,
+            logql=logql,
         )
         result = search_pb.SearchResponse()
         async for response in search.responses():

@@ -45,7 +45,7 @@ async def list_fields(
     with searches.admitted():
         for with_prefixes in (False, True):
             totals = FieldTotals(request, with_prefixes=with_prefixes)
-            async with aclosing(searches.run(search, caller, totals)) as responses:
+            async with aclosing(searches.run(search, caller, totals, request.fields)) as responses:
                 async for response in responses:
                     if totals.needs_prefixes:
                         break

@@ -26,7 +26,7 @@ from millstream_server.search.older_versions.derived_fields import (
     without_written,
 )
 from millstream_server.search.results.aggregation import Aggregation
-from millstream_server.search.schema_versions.advice import FieldUses
+from millstream_server.search.schema_versions.advice import FieldUses, Uses
 
 _Response = TypeVar(
     "_Response",
@@ -121,7 +121,11 @@ class Searches:
         return self._context.memory_bytes
 
     async def run(
-        self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
+        self,
+        request: pb.SearchRequest,
+        caller: Caller,
+        aggregation: Aggregation | None = None,
+        aggregated_fields: Sequence[str] = (),
     ) -> AsyncGenerator[pb.SearchResponse, None]:
         """Like ``search``, for a call that has been admitted. With an aggregation, the request must
         have an empty ``count``, and the responses only report progress, unless the aggregation is a
@@ -138,11 +142,6 @@ class Searches:
         check_derived_fields(self.metadata_version, request.query, names, count.statistics)
         principal = principal_text(caller.principal)
         hints += scope.hints(self._routing.image, principal)
-        version_warnings = await context.versions.warnings(
-            self._routing.image.schemas,
-            (partition.topic for partition in position.ranges),
-            FieldUses(request.query, names, count.statistics),
-        )
         leaders = Leaders(context, caller)
         search = Search(
             context,
@@ -152,9 +151,9 @@ class Searches:
             scope,
             position,
             hints,
+            FieldUses(request.query, [*names, *aggregated_fields], count.statistics),
             aggregation,
             partial(scope.permission_warnings, reader=principal),
-            version_warnings=version_warnings,
         )
         async with contextlib.aclosing(search.responses()) as responses:
             async for response in responses:
@@ -163,6 +162,7 @@ class Searches:
     async def run_logql(
         self,
         logql: str,
+        uses: Uses,
         request: pb.SearchRequest,
         caller: Caller,
         aggregation: Aggregation,
@@ -178,7 +178,16 @@ class Searches:
         position.add(scope.topics(self._routing.image))
         leaders = Leaders(context, caller)
         search = Search(
-            context, leaders, self._memory, request, scope, position, (), aggregation, logql=logql
+            context,
+            leaders,
+            self._memory,
+            request,
+            scope,
+            position,
+            (),
+            uses,
+            aggregation,
+            logql=logql,
         )
         responses = self.with_policies(
             search.responses(), request.topics, "", caller, accepts_topic

@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import erasure_service_pb2 as _erasure_service_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
+from millstream_protocol.v1 import partition_search_service_pb2 as _partition_search_service_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -70,6 +71,7 @@ class FindMatchesResponse(_message.Message):
     HAS_LOST_RECORDS_FIELD_NUMBER: _builtins.int
     UNREADABLE_COUNT_FIELD_NUMBER: _builtins.int
     FIRST_UNREADABLE_FIELD_NUMBER: _builtins.int
+    USED_SCHEMAS_FIELD_NUMBER: _builtins.int
     further_record_count: _builtins.int
     """As in `ErasurePlan`. Version 0.4.0 leaves it unset, and ignores `anywhere`."""
     has_lost_records: _builtins.bool
@@ -94,6 +96,10 @@ class FindMatchesResponse(_message.Message):
     def abandoned_objects(self) -> _containers.RepeatedCompositeFieldContainer[_erasure_service_pb2.SetAsideFolder]:
         """The archived segments that nothing refers to any more. They cannot be scanned, and any erasure of the topic deletes them."""
 
+    @_builtins.property
+    def used_schemas(self) -> _containers.RepeatedCompositeFieldContainer[_partition_search_service_pb2.UsedSchema]:
+        """The schemas of the scanned records."""
+
     def __init__(
         self,
         *,
@@ -105,10 +111,11 @@ class FindMatchesResponse(_message.Message):
         has_lost_records: _builtins.bool = ...,
         unreadable_count: _builtins.int = ...,
         first_unreadable: _builtins.str = ...,
+        used_schemas: _abc.Iterable[_partition_search_service_pb2.UsedSchema] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "first_unreadable", b"first_unreadable", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "records", b"records", "samples", b"samples", "unreadable_count", b"unreadable_count", "unscanned_lists", b"unscanned_lists"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "first_unreadable", b"first_unreadable", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "records", b"records", "samples", b"samples", "unreadable_count", b"unreadable_count", "unscanned_lists", b"unscanned_lists", "used_schemas", b"used_schemas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
     _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015

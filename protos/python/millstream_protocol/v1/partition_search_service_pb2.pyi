@@ -498,6 +498,7 @@ class SearchSpanResponse(_message.Message):
     OMITTED_FIELD_NUMBER: _builtins.int
     UNREADABLE_FIELD_NUMBER: _builtins.int
     LACKS_SEALING_FIELD_NUMBER: _builtins.int
+    USED_SCHEMAS_FIELD_NUMBER: _builtins.int
     COUNTS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
@@ -553,6 +554,10 @@ class SearchSpanResponse(_message.Message):
         """The records of the scanned part and the time range that name a schema, but cannot be decoded. Unset: there are none."""
 
     @_builtins.property
+    def used_schemas(self) -> _containers.RepeatedCompositeFieldContainer[Global___UsedSchema]:
+        """The schemas of the scanned records, whether or not they match. It may include those of neighboring records."""
+
+    @_builtins.property
     def counts(self) -> Global___ScannedCounts:
         """The groups and their counts."""
 
@@ -601,6 +606,7 @@ class SearchSpanResponse(_message.Message):
         omitted: Global___RemainingSpan | None = ...,
         unreadable: Global___UnreadableRecords | None = ...,
         lacks_sealing: _builtins.bool = ...,
+        used_schemas: _abc.Iterable[Global___UsedSchema] | None = ...,
         counts: Global___ScannedCounts | None = ...,
         fields: Global___ScannedFields | None = ...,
         signatures: Global___ScannedSignatures | None = ...,
@@ -612,7 +618,7 @@ class SearchSpanResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "erasure_matches", b"erasure_matches", "fields", b"fields", "omitted", b"omitted", "probes", b"probes", "result", b"result", "samples", b"samples", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "lacks_sealing", b"lacks_sealing", "message", b"message", "omitted", b"omitted", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "unreadable", b"unreadable", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "lacks_sealing", b"lacks_sealing", "message", b"message", "omitted", b"omitted", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "unreadable", b"unreadable", "used_schemas", b"used_schemas", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["counts", "fields", "signatures", "standing", "samples", "streams", "erasure_matches", "split_pieces"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
@@ -667,6 +673,32 @@ class UnreadableRecords(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UnreadableRecords: _TypeAlias = UnreadableRecords  # noqa: Y015
+
+@_typing.final
+class UsedSchema(_message.Message):
+    """A schema with which records were decoded."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    IS_KEY_FIELD_NUMBER: _builtins.int
+    id: _builtins.int
+    """Its id."""
+    is_key: _builtins.bool
+    """True if it is that of their keys, and false if it is that of their values."""
+    def __init__(
+        self,
+        *,
+        id: _builtins.int = ...,
+        is_key: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_key", b"is_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsedSchema: _TypeAlias = UsedSchema  # noqa: Y015
 
 @_typing.final
 class RemainingSpan(_message.Message):
@@ -2045,7 +2077,7 @@ class ScanTask(_message.Message):
 
     @_builtins.property
     def compared_schema_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Instead of a request and a source: the versions of a subject, oldest first, whose fields the worker compares."""
+        """Instead of a request and a source: the versions of a schema, oldest first, whose fields the worker compares."""
 
     def __init__(
         self,

@@ -73,7 +73,7 @@ async def backtest(
             "The period has too many errors to compare all their trace IDs, so a live rule may "
             "fire less often; test a shorter period."
         )
-    topics = series.topics
+    topics = set(series.topic_schemas)
     if skewed := sorted(name for name in topics if wrong_clock_ms.get(name, -1) >= period.start):
         response.warnings.append(
             f"A sender of {', '.join(skewed)} has a wrong clock. A live rule counts its lines when "
@@ -108,7 +108,7 @@ async def likely_mistakes(
 
 async def _version_warnings(context: SearchContext, series: StandingSeries) -> list[str]:
     registry = context.routing.image.schemas
-    return await context.versions.warnings(registry, series.topics, series.field_uses)
+    return await context.versions.warnings(registry, series.topic_schemas, series.field_uses)
 
 
 async def _suggest(

@@ -16,6 +16,7 @@ from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import expiry_warning, owner_caller
 from millstream_server.runtime.rpc.access import TOPIC, Access
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.gather.scope import Scope
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.series import StandingSeries
@@ -67,7 +68,7 @@ class RuleRunner:
         self._version_check: asyncio.Task[None] | None = None
         self._version_warnings: list[str] = []
         # The revision of the schema registry and the topics to which those warnings apply.
-        self._checked: tuple[int, set[str]] | None = None
+        self._checked: tuple[int, dict[str, set[SchemaUse]]] | None = None
 
     @property
     def access(self) -> Access | None:
@@ -148,13 +149,17 @@ class RuleRunner:
 
     def _needs_version_check(self, series: StandingSeries) -> bool:
         revision = self._context.cluster.image.schemas.revision
-        if not revision or series.reader is None or self._checked == (revision, self.readable):
+        if (
+            not revision
+            or series.reader is None
+            or self._checked == (revision, series.topic_schemas)
+        ):
             return False
         return self._version_check is None or self._version_check.done()
 
     async def _check_versions(self, series: StandingSeries) -> None:
         """Notice a field that was renamed after the rule was created. The next tick retries."""
-        registry, topics = self._context.cluster.image.schemas, self.readable
+        registry, topics = self._context.cluster.image.schemas, series.topic_schemas
         with suppress(ServiceError):
             self._version_warnings = await self._context.search.versions.strict_warnings(
                 registry, topics, series.field_uses

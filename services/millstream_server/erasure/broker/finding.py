@@ -90,6 +90,8 @@ class FoundMatches(NamedTuple):
     pieces: Sequence[pb.LinePiece] = ()
     #: The records that could be searched only as bytes.
     unreadable: pb.UnreadableRecords | None = None
+    #: The schemas of the scanned records.
+    used_schemas: Sequence[pb.UsedSchema] = ()
 
 
 class _PartitionScans:
@@ -130,6 +132,7 @@ class _PartitionScans:
                 further=_runs_of(response.erasure_matches.further),
                 pieces=response.split_pieces.pieces,
                 unreadable=response.unreadable,
+                used_schemas=response.used_schemas,
             )
 
     def _check(self, response: pb.SearchSpanResponse) -> None:

@@ -15,11 +15,13 @@ from millstream_server.erasure.broker.split_lines import SplitLineFinder
 from millstream_server.erasure.planning.samples import SAMPLES_MAX, shortened
 from millstream_server.erasure.planning.scanned_offsets import divide_set_aside, unscanned_offsets
 from millstream_server.erasure.wire import encode_records
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.language.erasure_query import erasure_filter
 from millstream_server.search.language.positions import everywhere
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.older_versions.positions_0_6 import check_positions
 from millstream_server.search.results.unreadable import UnreadableTally
+from millstream_server.search.scan.messages import schemas_in, used_schemas
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.erased_offsets import (
     ErasedOffsets,
@@ -72,6 +74,7 @@ async def find_matches(
     further: list[ErasedRun] = []
     set_aside: list[ErasedRun] = []
     unreadable = UnreadableTally()
+    schemas: set[SchemaUse] = set()
 
     async def collect(
         scans: AsyncIterator[FoundMatches], matched: list[ErasedRun] = runs
@@ -82,6 +85,7 @@ async def find_matches(
                 covered.append(found.covered)
             if found.unreadable is not None:
                 unreadable.add(topic, key.partition, found.unreadable)
+            schemas.update(schemas_in(found.used_schemas))
             matched.extend(found.ranges)
             check_run_count(len(matched))
             if len(further) < RUNS_MAX:  # No erasure could hold more.
@@ -138,6 +142,7 @@ async def find_matches(
         response.further_record_count = ErasedOffsets(further + lines.further).count
 
     await run_job(replicas.context.reads, summarize)
+    response.used_schemas.extend(used_schemas(schemas))
     response.unreadable_count = unreadable.count
     response.first_unreadable = unreadable.first
     for offsets in unscanned_offsets(covered, start_offset):

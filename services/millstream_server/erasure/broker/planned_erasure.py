@@ -1,6 +1,7 @@
 """Scans the cluster for the records that an erasure would remove."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
@@ -28,9 +29,11 @@ from millstream_server.erasure.planning.plans import (
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.older_versions.fields_0_5 import erasure_warnings
 from millstream_server.search.older_versions.positions_0_6 import check_positions
 from millstream_server.search.older_versions.secret_terms import check_secret_terms
+from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 
@@ -63,6 +66,7 @@ class PlannedErasure:
         self.topic_ids: list[bytes] = []
         self._run_count = 0
         self._unreadable: dict[tuple[str, int], tuple[int, str]] = {}
+        self._used_schemas: defaultdict[str, set[SchemaUse]] = defaultdict(set)
 
     async def scan(self, access: Access) -> None:
         """Find all matches. Raises ServiceError if any partition cannot be scanned completely."""
@@ -99,7 +103,8 @@ class PlannedErasure:
     async def check_schema_versions(self, checks: SchemaVersionChecks) -> None:
         """After ``scan``, warn if the query misreads some schema versions. Raises ServiceError."""
         uses = FieldUses(self.wanted.query, hides_values=True)
-        found = await checks.strict_warnings(self._context.image.schemas, self.wanted.topics, uses)
+        topics = {topic: self._used_schemas[topic] for topic in self.wanted.topics}
+        found = await checks.strict_warnings(self._context.image.schemas, topics, uses)
         self.summary.warnings.extend(found)
         self.summary.misses_schema_versions = bool(found)
 
@@ -187,6 +192,7 @@ class PlannedErasure:
             check_run_count(self._run_count)
             self.records.MergeFrom(found.records)
             add_matches(self.summary, target.name, found, anywhere=self.wanted.anywhere)
+            self._used_schemas[target.name] |= schemas_in(found.used_schemas)
             if found.unreadable_count:
                 unreadable = found.unreadable_count, found.first_unreadable
                 self._unreadable[target.name, partition] = unreadable

@@ -5,7 +5,7 @@ worker can hold, and its caller continues ``in_pieces``, so that no record becom
 because its block is large.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from itertools import repeat
 from typing import NamedTuple, TypeVar
@@ -24,6 +24,7 @@ from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Integers
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.limits import TextBudget
 from millstream_server.schemas.decoding.records import BINARY_KEY_BYTES, Decoders, decode_part
 
@@ -59,6 +60,8 @@ class DecodedColumns(NamedTuple):
     #: The number of keys and values for each id or GUID that is not registered. It is zero for an
     #: id that only binary keys or log lines after stray zeros have.
     unknown: Counter[SchemaKey]
+    #: The rows that each schema has decoded.
+    used: dict[SchemaUse, Integers]
 
 
 def decode_columns(
@@ -68,6 +71,7 @@ def decode_columns(
     zero byte or has a schema's header. Raises TooMuchTextError, and what ``schemas`` raises."""
     is_unreadable = np.zeros(len(values), bool)
     unknown: Counter[SchemaKey] = Counter()
+    used: dict[SchemaUse, Integers] = {}
 
     def decoded(
         column: pa.Array, header_name: str, is_alone: Booleans
@@ -79,7 +83,7 @@ def decode_columns(
             return column, is_decoded
         items = buffers.listed(column, None)
         budget = TextBudget()
-        decoded_rows = []
+        decoded_rows: defaultdict[int, list[int]] = defaultdict(list)
         own_headers = map(headers.at, rows) if has_header.any() else repeat(())
         parts = zip(rows, own_headers, is_alone[rows].tolist(), strict=False)
         for number, (row, own, alone) in enumerate(parts):
@@ -87,25 +91,27 @@ def decode_columns(
                 raise TooMuchTextError(row)
             if not number % _RESERVE_VALUES:
                 budget.set_reserve(_RESERVE_BYTES)
-            text, _, problem, key = decode_part(
+            text, schema_id, problem, key = decode_part(
                 items[row], own, header_name, schemas, budget, alone
             )
             if text is not None:
                 items[row] = text
-                decoded_rows.append(row)
+                decoded_rows[schema_id].append(row)
                 continue
             if problem:
                 is_unreadable[row] = True
             if key is not None:
                 unknown[key] += bool(problem)
-        is_decoded[decoded_rows] = True
+        for schema_id, own_rows in decoded_rows.items():
+            used[schema_id, header_name == KEY_SCHEMA_HEADER] = numbers = np.array(own_rows)
+            is_decoded[numbers] = True
         return buffers.binary_array(items) if decoded_rows else column, is_decoded
 
     lines, is_event = decoded(values, VALUE_SCHEMA_HEADER, np.zeros(len(values), bool))
     key_lines, has_decoded_key = decoded(keys, KEY_SCHEMA_HEADER, ~(is_event | is_unreadable))
     if key_lines is keys and lines is values and not unknown and not is_unreadable.any():
         return None
-    return DecodedColumns(key_lines, lines, is_event, has_decoded_key, is_unreadable, unknown)
+    return DecodedColumns(key_lines, lines, is_event, has_decoded_key, is_unreadable, unknown, used)
 
 
 def in_pieces(

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
+from msgspec.structs import replace
 
 from millstream.record.schema_ids import Framed, SchemaKey
 from millstream_server.logs.columns.buffers import strings_of
@@ -202,7 +203,8 @@ def _joined(pieces: Sequence[_Piece]) -> Lines:
         start = end
     decoded_keys, decoded_values, unreadable = map(packed_rows, flags)
     note = SchemaNote(DECODER_VERSION, decoded_keys, decoded_values, unreadable, in_order(unknown))
-    return Lines(keys, values, note)
+    used = {use for piece in pieces if piece.decoded for use in piece.decoded.used}
+    return Lines(keys, values, replace(note, used=tuple(sorted(used))))
 
 
 def in_order(keys: set[SchemaKey]) -> tuple[SchemaKey, ...]:

@@ -2,9 +2,9 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from millstream_server.logs.derived_fields.fields import WRITTEN_PREFIX, shown_name_of
 from millstream_server.logs.fields.numbers import number_in
@@ -19,7 +19,29 @@ from millstream_server.search.terms.values import quoted_name, quoted_value
 
 # The text after a field's name: the sign and the value.
 _TEST = re.compile(r"\s*(===|==|=|!=|<=|>=|<|>|~|!~|(?:in|IN)(?=\s*\())\s*(.*)", re.DOTALL)
-_SQL = "`millstream sql`, which resolves the versions"
+SQL = "the topic's own table in `millstream sql`, which resolves the versions"
+_BEGINNING = "Some schema versions of "
+
+
+class Uses(Protocol):
+    """The fields that a query names, in any language."""
+
+    @property
+    def names_fields(self) -> bool:
+        """False if the query only looks for words."""
+
+    def misreadings(self, changes: Sequence[FieldChange]) -> Iterable[str]:
+        """Describe each use that misreads some versions. Each text begins with ``cause_of``."""
+
+
+def version_warning(topic: str, text: str) -> str:
+    """Return a warning that says something about some versions of a topic's schema."""
+    return f"{_BEGINNING}{topic} {text}"
+
+
+def is_version_warning(text: str) -> bool:
+    """True for the result of ``version_warning``."""
+    return text.startswith(_BEGINNING)
 
 
 class _Condition(NamedTuple):
@@ -67,10 +89,9 @@ class FieldUses:
         """False if the search only looks for words."""
         return bool(self._fields or self._statistics or self._conditions)
 
-    def warnings(self, topic: str, changes: Sequence[FieldChange]) -> list[str]:
-        """Return a sentence for each use that misreads some of a topic's records."""
-        found = [*self._of_query(changes), *self._of_fields(changes), *self._of_statistics(changes)]
-        return [f"Some schema versions of {topic} {text}" for text in dict.fromkeys(found)]
+    def misreadings(self, changes: Sequence[FieldChange]) -> list[str]:
+        """Describe each use that misreads some versions."""
+        return [*self._of_query(changes), *self._of_fields(changes), *self._of_statistics(changes)]
 
     @cached_property
     def _conditions(self) -> list[_Condition]:
@@ -79,14 +100,14 @@ class FieldUses:
 
     def _of_query(self, changes: Sequence[FieldChange]) -> Iterator[str]:
         for condition in self._conditions:
-            names, default = _change_of(condition.name, changes)
+            names, default = change_of(condition.name, changes)
             if default and (
                 condition.holds_for(default) == condition.holds_for(())
                 or self._tests_presence(condition.name)
             ):
                 default = ()
             if default or not all(self._has_twin(condition, name) for name in names[1:]):
-                yield f"{_cause(names, default)}. {self._remedy(condition, names, default)}"
+                yield f"{cause_of(names, default)}. {self._remedy(condition, names, default)}"
 
     def _tests_presence(self, name: str) -> bool:
         """True if the query itself says what to do with the records that lack a field."""
@@ -119,28 +140,28 @@ class FieldUses:
 
     def _of_fields(self, changes: Sequence[FieldChange]) -> Iterator[str]:
         for name in self._fields:
-            names, default = _change_of(name, changes)
+            names, default = change_of(name, changes)
             if default:
-                yield f"{_cause(names, default)}. Their records have no value here. Use {_SQL}."
+                yield f"{cause_of(names, default)}. Their records have no value here. Use {SQL}."
             elif not set(names) <= set(self._fields):
                 yield (
-                    f"{_cause(names, ())}. Their records have no value here. Name "
-                    f"{' and '.join(map(quoted_name, names))}, or use {_SQL}."
+                    f"{cause_of(names, ())}. Their records have no value here. Name "
+                    f"{' and '.join(map(quoted_name, names))}, or use {SQL}."
                 )
 
     def _of_statistics(self, changes: Sequence[FieldChange]) -> Iterator[str]:
         parsed = list(map(parse_statistic, self._statistics))
         for text, statistic in zip(self._statistics, parsed, strict=True):
-            names, default = _change_of(statistic.field.removeprefix(WRITTEN_PREFIX), changes)
+            names, default = change_of(statistic.field.removeprefix(WRITTEN_PREFIX), changes)
             if statistic.function == "sum" and not any(map(number_in, default)):
                 default = ()
             if default:
-                yield f"{_cause(names, default)}. {text} omits their records. Use {_SQL}."
+                yield f"{cause_of(names, default)}. {text} omits their records. Use {SQL}."
             elif not all(statistic._replace(field=name) in parsed for name in names[1:]):
                 others = " and ".join(with_field(text, name) for name in names[1:])
                 yield (
-                    f"{_cause(names, ())}. {text} omits their records. Also compute {others}, or "
-                    f"use {_SQL}."
+                    f"{cause_of(names, ())}. {text} omits their records. Also compute {others}, or "
+                    f"use {SQL}."
                 )
 
 
@@ -168,7 +189,7 @@ def _test_in(text: str, name: str) -> tuple[str, str]:
     return "", ""
 
 
-def _change_of(name: str, changes: Sequence[FieldChange]) -> tuple[list[str], Sequence[str]]:
+def change_of(name: str, changes: Sequence[FieldChange]) -> tuple[list[str], Sequence[str]]:
     """Return all names of a field, beginning with this one, and its default if a version lacks it.
     A field without an entry, such as a key of a map, is renamed with its nearest parent."""
     steps = name.split(".")
@@ -189,17 +210,19 @@ def _change_of(name: str, changes: Sequence[FieldChange]) -> tuple[list[str], Se
     for path, change in found:
         if len(path) == depth:
             keys = [step for own, step in zip(path, steps, strict=False) if own == ANY_KEY]
-            names += (".".join([*_with_keys(each, keys), *steps[depth:]]) for each in change.names)
+            names += (".".join([*with_keys(each, keys), *steps[depth:]]) for each in change.names)
             default += change.default if depth == len(steps) else ()
     return list(dict.fromkeys(names)), list(dict.fromkeys(default))
 
 
-def _with_keys(path: str, keys: Sequence[str]) -> list[str]:
+def with_keys(path: str, keys: Sequence[str]) -> list[str]:
+    """Return the steps of a path, with these keys in place of ``ANY_KEY``."""
     remaining = iter(keys)
     return [next(remaining, step) if step == ANY_KEY else step for step in path.split(".")]
 
 
-def _cause(names: Sequence[str], default: Sequence[str]) -> str:
+def cause_of(names: Sequence[str], default: Sequence[str]) -> str:
+    """Describe the result of ``change_of``."""
     name, *others = map(quoted_name, names)
     causes = [f"have the field {name} under the name {' or '.join(others)}"] if others else []
     if default:

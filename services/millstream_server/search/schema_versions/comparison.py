@@ -1,4 +1,4 @@
-"""Compares the versions of a subject by the rules of the SDK's tables. Runs in a search worker."""
+"""Compares the versions of a schema by the rules of the SDK's tables. Runs in a search worker."""
 
 from base64 import b64encode
 from collections import defaultdict
@@ -70,7 +70,9 @@ class _Comparison:
             case List(), List():
                 self._compare(unified.item, version.item, path, own_path)
             case Map(), Map():
-                self._compare(unified.item, version.item, (*path, ANY_KEY), (*own_path, ANY_KEY))
+                inner, own_inner = (*path, ANY_KEY), (*own_path, ANY_KEY)
+                self._names[inner][own_inner] = None
+                self._compare(unified.item, version.item, inner, own_inner)
 
     def _add_default(self, values: Array, shape: Shape, path: _Path) -> None:
         match shape:

@@ -1,4 +1,4 @@
-"""The result of comparing the versions of a subject."""
+"""The result of comparing the versions of a schema."""
 
 from msgspec import Struct
 

@@ -76,6 +76,8 @@ class SchemaNote(Struct, frozen=True, omit_defaults=True):
     # unknown schemas are then all that the rows name, except the ``known`` ones.
     unlisted_from: int | None = None
     known: tuple[int | bytes, ...] = ()
+    # The id of each schema that has decoded rows, with True for keys and False for values.
+    used: tuple[tuple[int, bool], ...] = ()
 
     @property
     def has_text(self) -> bool:

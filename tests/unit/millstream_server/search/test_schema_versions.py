@@ -10,6 +10,9 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.schemas.decoding.registry import KnownSchemas
 from millstream_server.search import tasks
 from millstream_server.search.language.parser import parse_query
+from millstream_server.search.logql.label_uses import LabelUses
+from millstream_server.search.logql.syntax.parser import parse as parse_logql
+from millstream_server.search.logql.syntax.selections import selections_in
 from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from tests.fakes.events import Events, text_of
@@ -48,7 +51,11 @@ class Subject:
         versions = [{"id": events.add(kind, schema).id} for schema in schemas]
         change = ChangeSchemas(revision=99, subjects=[{"name": name, "versions": versions}])
         self._registry = events.registry.changed(change)
+        for schema in self._registry.schemas.values():
+            schema.first_subject = name
         self._checks = SchemaVersionChecks(self._run)
+        #: The schemas that scans have reported.
+        self.used = set()
         self.task_count = 0
         self.error = None
 
@@ -61,7 +68,16 @@ class Subject:
 
     async def warnings(self, *uses, topic="evo", is_strict=False, **options):
         check = self._checks.strict_warnings if is_strict else self._checks.warnings
-        return await check(self._registry, [topic], FieldUses(*uses, **options))
+        return await check(self._registry, {topic: self.used}, FieldUses(*uses, **options))
+
+    async def in_logql(self, text):
+        [selection] = selections_in(parse_logql(text))
+        return await self._checks.warnings(self._registry, {"evo": ()}, LabelUses(selection))
+
+    def keep_only(self, *ids, name="evo-value"):
+        """Delete the other versions permanently."""
+        subjects = [{"name": name, "versions": [{"id": each} for each in ids]}]
+        self._registry = self._registry.changed(ChangeSchemas(revision=100, subjects=subjects))
 
     async def covering(self, query):
         """Return the query that the only warning suggests, which causes no warning itself."""
@@ -120,11 +136,11 @@ async def test_groups_and_statistics_are_referred_to_both_names_or_to_sql():
     subject = Subject("AVRO", OLD, NEW)
     assert await subject.warnings("", [], ["sum(total)"]) == [
         "Some schema versions of evo have the field total under the name amount. sum(total) omits "
-        "their records. Also compute sum(amount), or use `millstream sql`, which resolves the "
-        "versions."
+        "their records. Also compute sum(amount), or use the topic's own table in "
+        "`millstream sql`, which resolves the versions."
     ]
     by_email, by_currency, average = await subject.warnings("", ["email", "cur"], ["avg(fee)"])
-    assert "Name email and mail, or use `millstream sql`" in by_email
+    assert "Name email and mail, or use the topic's own table" in by_email
     assert "lack the field cur, and a search does not apply its default USD" in by_currency
     assert "avg(fee) omits their records" in average
     complete = ["sum(total)", "sum(amount)", "sum(fee)"]
@@ -201,6 +217,81 @@ async def test_a_failed_comparison_warns_in_a_search_and_fails_an_erasure():
     subject = Subject("AVRO", OLD, NEW)
     subject.error = ServiceError(Reason.UNAVAILABLE, "the worker exited")
     [warning] = await subject.warnings("email=ann")
-    assert warning.endswith("could not be compared: the worker exited")
+    assert re.search("could not be compared, .*: the worker exited$", warning)
     with pytest.raises(ServiceError):
         await subject.warnings("email=ann", is_strict=True)
+
+
+@pytest.mark.parametrize("used_id", [1, 2])
+async def test_a_subject_with_another_name_counts_once_a_record_has_one_of_its_versions(used_id):
+    subject = Subject("AVRO", OLD, NEW, name="com.shop.E")
+    assert await subject.warnings("email=ann @key.email=ann") == []
+    subject.used = {(used_id, False)}
+    assert await subject.covering("email=ann") == "(email=ann OR mail=ann)"
+    assert await subject.warnings("@key.email=ann") == []
+    subject.used = {(used_id, True)}
+    assert await subject.covering("@key.email=ann") == "(@key.email=ann OR @key.mail=ann)"
+    assert await subject.warnings("email=ann") == []
+
+
+@pytest.mark.parametrize("kept", [(), (1,), (2,)])
+async def test_a_permanently_deleted_version_counts_only_while_records_have_it(kept):
+    subject = Subject("AVRO", OLD, NEW)
+    subject.keep_only(*kept)
+    subject.used = {(each, False) for each in kept}
+    assert await subject.warnings("email=ann cur=USD") == []
+    subject.used = {(2 if kept == (1,) else 1, False)}
+    assert await subject.covering("email=ann") == "(email=ann OR mail=ann)"
+    assert await subject.covering("cur=USD")
+
+
+async def test_schemas_without_a_common_subject_are_compared_if_one_topic_has_both():
+    subject = Subject("AVRO", OLD, NEW, name="")
+    subject.keep_only(name="")
+    subject.used = {(1, False), (2, False)}
+    assert await subject.covering("email=ann") == "(email=ann OR mail=ann)"
+
+
+async def test_a_topic_with_a_subject_ignores_the_other_subjects_of_its_schema():
+    subject = Subject("AVRO", OLD, NEW, name="other-value")
+    subject.keep_only(1)
+    subject.used = {(1, False)}
+    assert await subject.warnings("mail=ann") == []
+
+
+@pytest.mark.parametrize(
+    ("query", "advice"),
+    [
+        ('{a="b"} | json | email="ann"', "label email. Also read mail,"),
+        ('{a="b"} | json | mail_extracted="ann"', "label mail_extracted. Also read email,"),
+        ('{a="b"} | json who="email"', "label who. Also read mail,"),
+        ('{a="b"} | json | line_format "{{.email}}"', "Also read mail,"),
+        ('{a="b"} | json | cur="USD" and x="1"', "its default USD"),
+        ('{a="b"} | json | x="1" or fee < 1', "its default 0"),
+        ('sum by (email) (rate({a="b"} | json [1m]))', "Also read mail,"),
+        ('sum by (cur) (rate({a="b"} | json [1m]))', "its default USD"),
+        ('sum_over_time({a="b"} | json | unwrap total [1m])', "Also read amount,"),
+        ('{a="b"} | json', None),
+        ('{a="b"} |= "email" | logfmt | email="ann"', None),
+        ('{a="b"} | json | email="ann" or mail="ann"', None),
+        ('{a="b"} | json a="email", b="mail"', None),
+        ('{a="b"} | json | email_verified="true" | cur="EUR" | fee > 0', None),
+        ('{a="b"} | json | cur="USD" or x="1" or cur=""', None),
+        ('{a="b"} | json | label_format cur=`{{or .cur "USD"}}` | cur="USD"', None),
+    ],
+)
+async def test_logql_warns_of_the_labels_that_some_versions_lack(query, advice):
+    warnings = await Subject("AVRO", OLD, NEW).in_logql(query)
+    assert [advice in text for text in warnings] == [True] * bool(advice)
+
+
+async def test_logql_finds_the_labels_of_nested_fields_and_of_a_renamed_map():
+    def version(inner, by, *aliases):
+        user = record("U", field(inner, "string", aliases=aliases[:1]))
+        tags = {"type": "map", "values": "string"}
+        return record("E", field("user", user), field(by, tags, aliases=aliases[1:]))
+
+    subject = Subject("AVRO", version("mail", "tags"), version("email", "marks", "mail", "tags"))
+    of_user, of_map = await subject.in_logql('{a="b"} | json | user_email="a" | marks_k="b"')
+    assert "Also read user_mail," in of_user
+    assert "Also read tags_k," in of_map

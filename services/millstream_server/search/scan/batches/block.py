@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 from functools import cached_property
 
+import numpy as np
 import pyarrow as pa
 
 from millstream.record.schema_ids import SchemaKey
@@ -16,6 +17,7 @@ from millstream_server.logs.fields.bulk.origins import (
     line_fields,
     with_labels,
 )
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.columns import decode_columns
 from millstream_server.schemas.decoding.registry import NO_SCHEMAS, Schemas
 from millstream_server.sealing.rows import schema
@@ -52,6 +54,8 @@ class BatchColumns:
         self.is_unreadable: Booleans | None = None
         #: The schemas that the registry lacked.
         self.unknown: set[SchemaKey] = set()
+        #: The rows that each schema has decoded.
+        self.used: dict[SchemaUse, Integers] = {}
         decoded = decode_columns(kept[schema.KEY], kept[schema.VALUE], self.headers, schemas)
         if decoded is not None:
             self.original_bytes = [kept[name] for name in _CONTENT]
@@ -59,6 +63,7 @@ class BatchColumns:
             self.is_event = decoded.is_event if decoded.is_event.any() else None
             self.is_unreadable = decoded.is_unreadable if decoded.is_unreadable.any() else None
             self.unknown.update(decoded.unknown)
+            self.used = decoded.used
         if earlier is not None:
             self._prepend_decoding(earlier, kept)
             kept = {name: pa.concat_arrays([earlier._kept[name], kept[name]]) for name in kept}
@@ -79,6 +84,10 @@ class BatchColumns:
         self.is_event = joined_flags([earlier.is_event, self.is_event], counts)
         self.is_unreadable = joined_flags([earlier.is_unreadable, self.is_unreadable], counts)
         self.unknown |= earlier.unknown
+        self.used = earlier.used | {
+            use: np.append(earlier.used.get(use, rows[:0]), counts[0] + rows)
+            for use, rows in self.used.items()
+        }
         if earlier.original_bytes or self.original_bytes:
             before = earlier.original_bytes or [earlier._kept[name] for name in _CONTENT]
             after = self.original_bytes or [own[name] for name in _CONTENT]
@@ -153,6 +162,10 @@ class BatchBlock(UnsealedBlock):
     @property
     def is_unreadable(self) -> Booleans | None:
         return self._columns.is_unreadable
+
+    @property
+    def used_schemas(self) -> Collection[SchemaUse]:
+        return self._columns.used
 
     @property
     def original_bytes(self) -> Sequence[pa.Array]:

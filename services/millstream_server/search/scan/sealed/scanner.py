@@ -19,6 +19,7 @@ from millstream_server.search.scan.messages import (
     filter_of,
     report_undecodable,
     unreturned_times,
+    used_schemas,
 )
 from millstream_server.search.scan.scan import pausing_scan
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
@@ -124,14 +125,18 @@ def _scan_segment(
     if not source.part_count:
         return _no_rows(request)
     try:
-        return (yield from pausing_scan(source, request, is_late, cutoff))
+        response = yield from pausing_scan(source, request, is_late, cutoff)
     except NotCachedError as error:
         if error.missing.is_index:
             raise
         candidates = segment.may_match(filter_of(request), source.numbers)
         if len(candidates) <= GROUPS_PER_DOWNLOAD:
             raise
-    return _divided(segment, source, request, candidates[::GROUPS_PER_DOWNLOAD][1:])
+        return _divided(segment, source, request, candidates[::GROUPS_PER_DOWNLOAD][1:])
+    # The index also rules out the row groups whose schema has another name for a field.
+    notes = filter(None, (segment.groups[number].schemas for number in source.numbers))
+    response.used_schemas.extend(used_schemas({use for note in notes for use in note.used}))
+    return response
 
 
 def _divided(

@@ -1,6 +1,6 @@
 """A stale row group as a block. It is decoded from its original bytes, like unsealed batches."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import cached_property
 
 import numpy as np
@@ -10,6 +10,7 @@ from millstream.record.schema_ids import SchemaKey
 from millstream_server.logs.columns.buffers import Strings, number_array, strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.columns import TooMuchTextError
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.sealing.rows import schema
@@ -68,6 +69,10 @@ class StaleBlock(UnsealedBlock, SealedBlock):
     @cached_property
     def is_unreadable(self) -> Booleans | None:
         return unpacked_rows(self._lines.note.unreadable, self.row_count)
+
+    @property
+    def used_schemas(self) -> Collection[SchemaUse]:
+        return self._lines.note.used
 
     @property
     def original_bytes(self) -> Sequence[pa.Array]:

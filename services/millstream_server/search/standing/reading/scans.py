@@ -15,6 +15,7 @@ from millstream_server.search.older_versions.fields_0_5 import (
     has_older_fields,
 )
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan
+from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.standing.arrivals.ranges import AHEAD, FAR_MS, LATE_MS, LineSelection
 from millstream_server.search.standing.reading.coverage import StandingChunk
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
@@ -106,7 +107,9 @@ class SharedScan:
         loss = "" if is_deleted and not chunk.is_new else response.message
         results = response.standing.results
         is_older = has_older_fields(response)
+        schemas = schemas_in(response.used_schemas)
         for index, reader in enumerate(self.readers):
+            reader.note_schemas(place.topic, schemas, last_ms)
             result = results[index] if results else None
             message = (result and result.loss) or loss
             if message:

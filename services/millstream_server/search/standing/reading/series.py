@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from itertools import chain
 
 from millstream_server.runtime.rpc.access import Access
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.windows.grid import BucketGrid
@@ -58,10 +59,14 @@ class StandingSeries:
         return FieldUses(query.query, query.fields, [query.statistic] if query.statistic else [])
 
     @property
-    def topics(self) -> set[str]:
-        """The topics that are read. An invalid query has none."""
-        partitions = self.reader.coverage.partitions if self.reader else ()
-        return {each.place.topic for each in partitions}
+    def topic_schemas(self) -> dict[str, set[SchemaUse]]:
+        """The topics that are read, with the schemas of their recent records."""
+        if self.reader is None:
+            return {}
+        topics = {each.place.topic: set[SchemaUse]() for each in self.reader.coverage.partitions}
+        for topic, use in self.reader.used_schemas:
+            topics.setdefault(topic, set()).add(use)
+        return topics
 
     @property
     def rejection(self) -> str:

@@ -19,6 +19,7 @@ from millstream_server.search.gather.search import Search
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.storage.batches import kafka_records
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
@@ -91,12 +92,13 @@ def responses_of(leaders, memory_bytes, **fields):
         memory_bytes=memory_bytes,
         log_topics=LogTopics(),
         routing=SimpleNamespace(image=MemoryCluster().image_with({b"id": None})),
+        versions=None,
     )
     position = SearchPosition(None, None, 0)
     numbers = range(len(leaders.partitions))
     position.ranges = [PartitionRange("logs", b"id", number) for number in numbers]
     request, memory = search_pb.SearchRequest(**fields), MergeMemory(memory_bytes)
-    return Search(context, leaders, memory, request, None, position, []).responses()
+    return Search(context, leaders, memory, request, None, position, [], FieldUses("")).responses()
 
 
 async def work_of(leaders, newest_first, memory_bytes=1 << 24, limit=None):
