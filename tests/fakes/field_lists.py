@@ -15,7 +15,7 @@ async def responses_of(search, **options):
 
 
 async def listing(log, query="", **options):
-    async def search(request, caller, aggregation):
+    async def search(request, caller, aggregation, fields):
         yield await log.search(
             aggregation=aggregation, **{field.name: value for field, value in request.ListFields()}
         )

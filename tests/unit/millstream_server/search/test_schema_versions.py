@@ -10,7 +10,7 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.schemas.decoding.registry import KnownSchemas
 from millstream_server.search import tasks
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.logql.label_uses import LabelUses
+from millstream_server.search.logql.calls.label_uses import LabelUses
 from millstream_server.search.logql.syntax.parser import parse as parse_logql
 from millstream_server.search.logql.syntax.selections import selections_in
 from millstream_server.search.schema_versions.advice import FieldUses

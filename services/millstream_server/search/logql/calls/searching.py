@@ -9,7 +9,7 @@ from millstream_server.logs.fields.fine_time import NANOS_PER_MS
 from millstream_server.logs.fields.streams import TOPIC
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.label_uses import LabelUses
+from millstream_server.search.logql.calls.label_uses import LabelUses
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.rewrites.tenant_label import (
     TENANT_ID,

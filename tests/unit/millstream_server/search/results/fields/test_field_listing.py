@@ -154,7 +154,7 @@ async def test_a_key_that_begins_with_a_prefix_counts_every_line_that_its_condit
 
 @pytest.mark.parametrize("provisional", [False, True])
 async def test_provisional_lists_are_marked_and_sent_only_on_request(provisional):
-    async def search(request, caller, aggregation):
+    async def search(request, caller, aggregation, fields):
         for remaining in (2, 1, 0):
             await MemoryCluster(logs=[["a"]]).search("", aggregation, count={})
             yield SearchResponse(progress={"bytes_remaining": remaining})
