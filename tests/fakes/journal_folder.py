@@ -23,11 +23,17 @@ class JournalFolder:
         self.replace_program(f"exec {self.command}")
         monkeypatch.setenv("PATH", str(self.program.parent), prepend=os.pathsep)
         self.boot, self.time_ms = 1, START_MS
+        #: None stands for the number of the entry.
+        self.uptime_us = None
         self._count = 0
 
     def replace_program(self, script):
         self.program.write_text(f"#!/bin/sh\n{script}\n")
         self.program.chmod(0o755)
+
+    def printed(self):
+        """Return the lines of ``journalctl --output=json``."""
+        return subprocess.check_output([self.program, "--merge", "--output=json"]).splitlines()
 
     def write(self, *entries, append_to=None):
         """Add or extend a file, and return its path. An entry is a message, or a dictionary of
@@ -67,11 +73,12 @@ class JournalFolder:
     def _export(self, entry):
         """See https://systemd.io/JOURNAL_EXPORT_FORMATS/."""
         self._count += 1
-        text = f"__REALTIME_TIMESTAMP={self.time_ms}000\n__MONOTONIC_TIMESTAMP={self._count}\n"
-        boot = "" if self.boot is None else f"_BOOT_ID={self.boot:032x}\n"
+        fields = entry if isinstance(entry, dict) else {"MESSAGE": entry}
+        uptime_us = self._count if self.uptime_us is None else self.uptime_us
+        text = f"__REALTIME_TIMESTAMP={self.time_ms}000\n__MONOTONIC_TIMESTAMP={uptime_us}\n"
+        boot = "" if self.boot is None or "_BOOT_ID" in fields else f"_BOOT_ID={self.boot:032x}\n"
         exported = f"{text}{boot}".encode()
         self.time_ms += 100
-        fields = entry if isinstance(entry, dict) else {"MESSAGE": entry}
         for name, values in fields.items():
             for value in values if isinstance(values, list) else [values]:
                 data = value if isinstance(value, bytes) else str(value).encode()

@@ -52,8 +52,6 @@ class PositionStore:
     def __init__(self, folder: Path, destination: str, *, read_only: bool = False) -> None:
         self._path = path = folder / "positions.db"
         self.destination = destination
-        #: True if ``acquire_cursor`` has returned a proposal instead of a stored cursor.
-        self.is_cursor_proposed = False
         self._locks: int | None = None
         self._proposal: str | None = None
         with self._explained():
@@ -139,7 +137,8 @@ class PositionStore:
 
     def propose_cursor(self, cursor: str) -> None:
         """Store where the journal begins for a destination that turns out to have no cursor. The
-        first proposal applies, even if its run never reached the cluster."""
+        first proposal applies, even if its run never reached the cluster. It may list the cursors
+        of several boots, separated by spaces."""
         self._proposal = cursor
         if self._locks is not None:
             with self._explained(), self._database as database:
@@ -159,7 +158,6 @@ class PositionStore:
         proposal = "" if self._proposal is None else cursors.get(self._provisional, self._proposal)
         cursor: str = cursors.get(self.destination, proposal)
         if self._proposal is not None:
-            self.is_cursor_proposed = self.destination not in cursors
             self.save_cursor(cursor, {})
         return cursor
 

@@ -6,6 +6,10 @@ from typing import NamedTuple
 
 _CURSOR = re.compile("s=(H);i=(H);b=(H);m=(H);t=(H);x=(H)".replace("H", "[0-9a-f]+"))
 _SEQUENCES_MAX = 64
+# journalctl ignores this part of a cursor.
+_IMPORT_MARK = ";z=import"
+#: The boot in the cursor of an entry for which no boot is known.
+NO_BOOT = "0" * 32
 
 
 class Cursor(NamedTuple):
@@ -25,6 +29,16 @@ class Cursor(NamedTuple):
         """Return True if two cursors name the same entry, possibly in different journal files."""
         return other is not None and self._identity == other._identity
 
+    def in_import(self) -> "Cursor":
+        """Return the position of this entry in the scan for entries without ``_BOOT_ID``. Such
+        positions are kept like those of a boot that is named after the sequence."""
+        return parse_cursor(self.text + _IMPORT_MARK)
+
+    @property
+    def is_in_import(self) -> bool:
+        """True for a result of ``in_import``."""
+        return self.text.endswith(_IMPORT_MARK)
+
     @property
     def _identity(self) -> tuple[str, int, int, str]:
         return self.boot, self.uptime_us, self.time_us, self.digest
@@ -36,6 +50,8 @@ def parse_cursor(text: str) -> Cursor:
     if found is None:
         raise ValueError(f"{text!r} is not a cursor")
     sequence, number, boot, uptime, time, digest = found.groups()
+    if text.endswith(_IMPORT_MARK):
+        boot = sequence
     return Cursor(text, sequence, int(number, 16), boot, int(uptime, 16), int(time, 16), digest)
 
 

@@ -16,7 +16,7 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.shipper.journal.cursors import Cursor, parse_cursor
 
 _TIME = "__REALTIME_TIMESTAMP"
-_MESSAGE = "MESSAGE"
+MESSAGE = "MESSAGE"
 # A line has only one level and one service. journald sets the fields with a leading _ itself.
 _SINGLE_VALUED = ("PRIORITY", "SYSLOG_IDENTIFIER", "CONTAINER_NAME")
 _LABEL_CHARS_MAX = 255
@@ -42,7 +42,11 @@ class JournalEntry(NamedTuple):
     @property
     def message(self) -> str:
         """The text of the entry."""
-        return str(self.fields[_MESSAGE])
+        return str(self.fields[MESSAGE])
+
+    def with_message(self, message: str) -> "JournalEntry":
+        """Return the entry with another text."""
+        return JournalEntry(self.cursor, self.time_ms, {**self.fields, MESSAGE: message})
 
     def line(self) -> bytes:
         """Return the JSON that is stored, without a line ending."""
@@ -58,17 +62,17 @@ def parse_entry(printed: bytes) -> JournalEntry:
         if not (isinstance(cursor, str) and isinstance(time, str)):
             raise TypeError("the cursor and the time must be strings")
         # journalctl prints the fields in random order, which compresses badly.
-        fields = {_TIME: time, _MESSAGE: ""} | {
+        fields = {_TIME: time, MESSAGE: ""} | {
             name: _text_or_texts(values[name]) for name in sorted(values) if name[:2] != "__"
         }
     except (msgspec.DecodeError, KeyError, TypeError) as error:
         raise ValueError(f"{type(error).__name__}: {error}") from None
-    if isinstance(messages := fields[_MESSAGE], list):
-        fields[_MESSAGE] = "\n".join(messages)
+    if isinstance(messages := fields[MESSAGE], list):
+        fields[MESSAGE] = "\n".join(messages)
     for name in _SINGLE_VALUED:
         if isinstance(repeated := fields.get(name), list):
             fields[name] = repeated[0]
-    message = values.get(_MESSAGE)
+    message = values.get(MESSAGE)
     numbers = (
         [each for each in message if isinstance(each, int)] if isinstance(message, list) else []
     )
@@ -84,7 +88,7 @@ def cursor_in(printed: bytes) -> Cursor:
 
 
 def labels_of(entry: JournalEntry, split_id: str) -> dict[str, bytes]:
-    """Return the headers for an entry that is split, because the JSON of a piece is incomplete."""
+    """Return the headers for an entry that is split, because a piece may lack its level."""
     line = ParsedLine("", None, entry.line(), ())
     texts = {name: cached_field(name).read(line).main_text for name in ("service", "host")}
     texts["level"] = shown_level(LEVEL.read(line))
@@ -96,6 +100,11 @@ def labels_of(entry: JournalEntry, split_id: str) -> dict[str, bytes]:
     }
 
 
+def text_of(data: bytes | bytearray) -> str:
+    """Return a binary value as text. Bytes that are not UTF-8 become escapes like ``\\xff``."""
+    return data.decode("utf-8", "backslashreplace")
+
+
 def _text_or_texts(value: _Value) -> str | list[str]:
     if isinstance(value, str) or not value or isinstance(value[0], int):
         return _text(value)
@@ -103,9 +112,9 @@ def _text_or_texts(value: _Value) -> str | list[str]:
 
 
 def _text(value: object) -> str:
-    """Bytes that are not UTF-8 become escapes such as ``\\xff``. Raises TypeError or ValueError."""
+    """Raises TypeError or ValueError."""
     if isinstance(value, str):
         return value
     if not isinstance(value, list):
         raise TypeError("a repeated field has a number")
-    return bytes(value).decode("utf-8", "backslashreplace")
+    return text_of(bytes(value))

@@ -4,11 +4,12 @@ import os
 import re
 import selectors
 import subprocess
+from itertools import takewhile
 from time import monotonic
 from typing import NamedTuple
 
 from millstream_server.cli.invocation.failures import CommandError
-from millstream_server.shipper.journal.cursors import Cursor
+from millstream_server.shipper.journal.cursors import NO_BOOT, Cursor, parse_cursor
 from millstream_server.shipper.journal.entries import cursor_in
 from millstream_server.shipper.journal.printed_lines import PrintedLines
 
@@ -23,6 +24,17 @@ _READ_BYTES = 256 * 1024
 _END_OF_TIME_US = 2**54
 _BOOT = re.compile(r"^[0-9a-f]{32}$", re.MULTILINE)
 _HEADER_FIELD = re.compile(r"^([^:\n]+): (\w+)", re.MULTILINE)
+_JOURNALD_FILE = re.compile(r".*/(?:system|user-\d+)(?:@[^/\n]*)?\.journal~?\n")
+# Only this format omits the boot of an entry that lacks the field.
+_SCAN = ("--output=verbose", "--output-fields=_BOOT_ID")
+_SCANNED = re.compile(r"^\S.* \[(s=[^]]+)\]$(\n +_BOOT_ID=)?", re.MULTILINE)
+
+
+class ScannedEntry(NamedTuple):
+    """An entry, and whether it has the field ``_BOOT_ID``."""
+
+    cursor: Cursor
+    has_boot: bool
 
 
 class JournalFile(NamedTuple):
@@ -33,6 +45,8 @@ class JournalFile(NamedTuple):
     first_number: int
     last_number: int
     last_boot: str
+    # False if journald has written the file, so that all entries have the field _BOOT_ID.
+    is_imported: bool
 
     def holds(self, cursor: Cursor) -> bool:
         """Return True if an entry is within the numbers of this file."""
@@ -68,9 +82,9 @@ def boots() -> set[str]:
     return set(_BOOT.findall(output.decode(errors="replace")))
 
 
-def last_cursor(boot: str = "") -> Cursor | None:
-    """Return the newest entry of a boot, or of the whole journal. Raises CommandError."""
-    return _look_up(f"_BOOT_ID={boot}") if boot else _look_up()
+def last_cursor(boot: str) -> Cursor | None:
+    """Return the newest entry of a boot. Raises CommandError."""
+    return _look_up(f"_BOOT_ID={boot}")
 
 
 def cursor_at(cursor: Cursor) -> Cursor | None:
@@ -80,9 +94,22 @@ def cursor_at(cursor: Cursor) -> Cursor | None:
 
 def has_number(sequence: str, number: int) -> bool:
     """Return True if any boot has the entry with a number. Raises CommandError."""
-    # No entry has this time, so journalctl finds nothing in the files of other sequences.
-    found = _look_up(f"--cursor=s={sequence};i={number:x};t={_END_OF_TIME_US:x}")
-    return found is not None and (found.sequence, found.number) == (sequence, number)
+    found = numbered(sequence, number)
+    return found is not None and found.number == number
+
+
+def numbered(sequence: str, number: int) -> Cursor | None:
+    """Return the entry with a number, or else the next one of its sequence. Raises CommandError."""
+    found = _look_up(_seek_number(sequence, number))
+    return found if found and found.sequence == sequence else None
+
+
+def scan(sequence: str, number: int, count: int) -> list[ScannedEntry]:
+    """Return up to ``count`` entries of a sequence, from a number on. Raises CommandError."""
+    output, _ = _run(*_SCAN, _seek_number(sequence, number), f"--lines={count}")
+    found = _SCANNED.findall(output.decode(errors="replace"))
+    entries = (ScannedEntry(parse_cursor(text), bool(boot)) for text, boot in found)
+    return list(takewhile(lambda entry: entry.cursor.sequence == sequence, entries))
 
 
 def cursor_before(cursor: Cursor, boot: str) -> Cursor | None:
@@ -90,16 +117,27 @@ def cursor_before(cursor: Cursor, boot: str) -> Cursor | None:
     return _look_up(f"--cursor={cursor.text}", "--reverse", f"_BOOT_ID={boot}")
 
 
-class JournalStream:
-    """A journalctl that prints the entries of one boot from a cursor on, or all of them."""
+def stream_of_boot(boot: str, cursor: Cursor | None, *, follow: bool) -> "JournalStream":
+    """Print the entries of one boot from a cursor on, or all of them. Raises CommandError."""
+    # --after-cursor would skip another entry if the cursor's own was removed.
+    options = [_seek_in_boot(cursor)] if cursor else []
+    options += ["--follow", "--no-tail"] if follow else []
+    return JournalStream(*options, f"_BOOT_ID={boot}")
 
-    def __init__(self, boot: str, cursor: Cursor | None, *, follow: bool) -> None:
+
+def stream_of_numbers(sequence: str, numbers: range) -> "JournalStream":
+    """Print some entries of a sequence. Those of any file that grows meanwhile may appear among
+    them. Raises CommandError."""
+    return JournalStream(_seek_number(sequence, numbers.start), f"--lines={len(numbers)}")
+
+
+class JournalStream:
+    """A journalctl that prints entries."""
+
+    def __init__(self, *options: str) -> None:
         """Raises CommandError."""
-        self.follows = follow
-        # --after-cursor would skip another entry if the cursor's own was removed.
-        options = [_seek_in_boot(cursor)] if cursor else []
-        options += ["--follow", "--no-tail"] if follow else []
-        self._process = _start(_JSON, "--all", *options, f"_BOOT_ID={boot}")
+        self.follows = "--follow" in options
+        self._process = _start(_JSON, "--all", *options)
         self._selector = selectors.DefaultSelector()
         self._output = PrintedLines()
         self._errors = bytearray()
@@ -109,9 +147,17 @@ class JournalStream:
         self._selector.register(self._process.stderr, selectors.EVENT_READ)
 
     @property
-    def exit_code(self) -> int | None:
-        """None until all output was read. A signal gives a negative code."""
-        return None if self._selector.get_map() else self._process.wait()
+    def has_exited(self) -> bool:
+        """True once all output was read, and the program has exited."""
+        return not self._selector.get_map() and self._process.wait() is not None
+
+    def check_exit(self) -> None:
+        """Raise CommandError unless the program has exited after its last entry."""
+        code = self._process.returncode
+        if code < 0:
+            raise CommandError(f"journalctl was killed by signal {-code}")
+        if code or self.follows:
+            raise CommandError(f"journalctl exited with code {code}")
 
     def read(self, timeout_s: float) -> tuple[list[bytes], list[str]]:
         """Return the new whole lines of stdout and of stderr, collecting them for ``timeout_s``."""
@@ -157,6 +203,11 @@ def _seek_in_boot(cursor: Cursor) -> str:
     return f"--cursor={text}"
 
 
+def _seek_number(sequence: str, number: int) -> str:
+    """No entry has this time, so journalctl finds nothing in the files of other sequences."""
+    return f"--cursor=s={sequence};i={number:x};t={_END_OF_TIME_US:x}"
+
+
 def _parse_header(text: str) -> JournalFile:
     """Raises KeyError or ValueError."""
     # The capitals differ between the versions of systemd.
@@ -167,6 +218,7 @@ def _parse_header(text: str) -> JournalFile:
         int(fields["head sequential number"]),
         int(fields["tail sequential number"]),
         fields["boot id"],
+        fields["boot id"] == NO_BOOT or not _JOURNALD_FILE.match(text),
     )
 
 

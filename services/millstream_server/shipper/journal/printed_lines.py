@@ -2,19 +2,25 @@
 while they arrive. No I/O.
 
 A binary value, such as a core dump, can have hundreds of megabytes. journalctl prints it as a list
-of numbers, and converting that list to text takes about 70 times the size of the value.
+of numbers, and converting that list to text takes about 70 times the size of the value. A binary
+message is never truncated: in a long line, it is converted to text while it arrives.
 """
 
 import re
 
+import msgspec
+
+from millstream_server.shipper.journal.entries import text_of
+
 #: The binary values of one entry share this many bytes.
 BINARY_BYTES_MAX = 1024 * 1024
-#: Each binary value keeps at least this much, so that a core dump does not displace a message.
+#: Each binary value keeps at least this much, so that a core dump does not displace the others.
 VALUE_BYTES_MIN = 4096
 
 _OPENING = re.compile(rb'["\[]')
 _STRING = re.compile(rb'(?:[^"\\]++|\\.)*+')
 _NUMBERS = re.compile(rb"[0-9, ]*+")
+_MESSAGE_START = re.compile(rb'[{,] ?"MESSAGE" ?: ?\[ ?\Z')
 
 
 class PrintedLines:
@@ -27,6 +33,8 @@ class PrintedLines:
         self._at = 0
         self._opening = b""
         self._commas = 0
+        # The bytes that were removed from the open list, if that is the message.
+        self._message: bytearray | None = None
         self._bytes_left = BINARY_BYTES_MAX
 
     @property
@@ -43,6 +51,7 @@ class PrintedLines:
             lines.append(bytes(self._line))
             self._line.clear()
             self._at, self._opening, self._bytes_left = 0, b"", BINARY_BYTES_MAX
+            self._message = None
         self._extend(rest)
         return lines
 
@@ -57,7 +66,7 @@ class PrintedLines:
         """Advance to the next start or end of a string or a list. Returns False if none follows."""
         line = self._line
         if self._opening == b"[":
-            return self._scan_numbers()
+            return self._scan_numbers() if self._message is None else self._scan_message()
         if self._opening:
             self._at = _end_of(_STRING, line, self._at)
             if not line.startswith(b'"', self._at):
@@ -67,7 +76,30 @@ class PrintedLines:
         found = _OPENING.search(line, self._at)
         self._at = found.end() if found else len(line)
         self._opening, self._commas = bytes(found[0]) if found else b"", 0
+        if _MESSAGE_START.search(line, max(0, self._at - 20), self._at):
+            self._message = bytearray()
         return found is not None
+
+    def _scan_message(self) -> bool:
+        line, start = self._line, self._at
+        assert self._message is not None
+        end = _end_of(_NUMBERS, line, start)
+        is_complete = line.startswith(b"]", end)
+        if end < len(line) and not is_complete:  # A repeated field, or a corrupt line.
+            self._message = None
+            return True
+        end = end if is_complete else max(start, line.rfind(b",", start) + 1)
+        try:
+            self._message.extend(map(int, line[start:end].replace(b",", b" ").split()))
+        except ValueError:  # Parsing the line reports this.
+            self._message, self._opening = None, b""
+            return True
+        del line[start:end]
+        if is_complete:
+            text = msgspec.json.encode(text_of(self._message))
+            line[start - 1 : start + 1] = text
+            self._at, self._opening, self._message = start - 1 + len(text), b"", None
+        return is_complete
 
     def _scan_numbers(self) -> bool:
         line = self._line

@@ -1,29 +1,23 @@
 """Reads the boots of the journal one after another, each from its own cursor.
 
 Only the last boot is followed. Every few seconds, the reader looks for new entries of other boots,
-such as those of another machine.
+such as those of another machine, and for imported entries without a boot.
 """
 
 from collections import deque
 
-from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.shipper.delivery.report import ShipReport
 from millstream_server.shipper.journal import journalctl
 from millstream_server.shipper.journal.boots import BootFinder
 from millstream_server.shipper.journal.cursors import BootPositions, Cursor
-from millstream_server.shipper.journal.entries import JournalEntry, parse_entry
+from millstream_server.shipper.journal.entries import JournalEntry
 from millstream_server.shipper.journal.gaps import GapDetector
-from millstream_server.shipper.journal.printed_lines import BINARY_BYTES_MAX
+from millstream_server.shipper.journal.imports import ImportReader
+from millstream_server.shipper.journal.streams import read_entries
 
 _BOOT_CHECK_S = 5.0
 # Each lookup starts a process.
 _JUMP_CHECK_S = 1.0
-# While entries keep arriving, each read collects them for this long.
-_COLLECT_S = 0.02
-_TRUNCATED = (
-    f"the binary fields of a journal entry are truncated after {BINARY_BYTES_MAX >> 20} MiB, and "
-    "then end with a note; the journal keeps them in full"
-)
 
 
 class JournalReader:
@@ -36,10 +30,11 @@ class JournalReader:
         self._report = report
         self._follow = follow
         self._positions = BootPositions(cursors)
-        self._finder = BootFinder(report, self._positions)
+        self._finder = BootFinder(self._positions)
+        self._imports = ImportReader(report, self._positions)
         self._gaps = GapDetector(report, self._positions, set() if cursors else journalctl.files())
         # The first boot is being read.
-        self._boots = deque(cursor.boot for cursor in cursors[-1:])
+        self._boots = deque([each.boot for each in cursors if not each.is_in_import][-1:])
         self._stream: journalctl.JournalStream | None = None
         # The stream begins with this entry, which was already read.
         self._resumed: Cursor | None = None
@@ -55,19 +50,20 @@ class JournalReader:
             self._jumps_checked_s = now_s
             self._gaps.check()
         stream = self._stream or self._open()
+        # A followed boot has no end, so the imports precede it.
+        if self._imports.has_more and (stream is None or stream.follows):
+            self.has_more = True
+            return self._imports.read()
         if stream is None:
             self.has_more = False
             return []
-        lines, messages = stream.read(_COLLECT_S if self.has_more else 0)
-        for message in messages:
-            self._report.warn(f"journalctl: {message}")
-        if stream.has_truncated:
-            self._report.warn(_TRUNCATED)
+        lines = list(read_entries(stream, self._report, wait=self.has_more))
         self.has_more = bool(lines) or stream.is_inside_entry or not stream.follows
-        return [(entry, len(line)) for line in lines if (entry := self._parse(line))]
+        return [(new, size) for entry, size in lines if (new := self._accept(entry))]
 
     def close(self) -> None:
         """Stop journalctl, and report the remaining gaps."""
+        self._imports.close()
         self._stop_stream()
         if self._gaps.needs_check:
             self._gaps.check()
@@ -79,13 +75,10 @@ class JournalReader:
 
     def _end_exited_stream(self) -> None:
         stream = self._stream
-        if stream is None or (code := stream.exit_code) is None:
+        if stream is None or not stream.has_exited:
             return
         self._stop_stream()
-        if code < 0:
-            raise CommandError(f"journalctl was killed by signal {-code}")
-        if code or stream.follows:
-            raise CommandError(f"journalctl exited with code {code}")
+        stream.check_exit()
         self._boots.popleft()
 
     def _find_boots(self, now_s: float) -> None:
@@ -93,7 +86,9 @@ class JournalReader:
             is_due = self._follow and abs(now_s - self._boots_checked_s) >= _BOOT_CHECK_S
             if not is_due or len(self._boots) > 1:
                 return
-        unread = self._finder.unread_boots(self._boots[0] if self._boots else "")
+        files = journalctl.files()
+        self._imports.examine(files)
+        unread = self._finder.unread_boots(files, self._boots[0] if self._boots else "")
         self._boots_checked_s = now_s
         if unread:
             self._stop_stream()  # The followed boot is now read only to its end.
@@ -105,17 +100,14 @@ class JournalReader:
             self._resumed = self._positions.latest(boot)
             if self._resumed is None or self._gaps.resume(self._resumed):
                 follow = self._follow and len(self._boots) == 1
-                self._stream = journalctl.JournalStream(boot, self._resumed, follow=follow)
+                self._stream = journalctl.stream_of_boot(boot, self._resumed, follow=follow)
                 break
             self._boots.popleft()
         return self._stream
 
-    def _parse(self, printed: bytes) -> JournalEntry | None:
-        """Return the entry in a line, unless the line is corrupt or the entry was already read."""
-        try:
-            entry = parse_entry(printed)
-        except ValueError as error:
-            self._report.gap(f"cannot parse an entry of journalctl ({error})", is_certain=True)
+    def _accept(self, entry: JournalEntry | None) -> JournalEntry | None:
+        """Advance to an entry, and return it unless its line was corrupt or it was already read."""
+        if entry is None:
             self._gaps.skip_entry()
             return None
         self._finder.add(entry.cursor)

@@ -13,15 +13,15 @@ from millstream_server.logs.entries.encodings import UTF_8
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import pieces_of
 from millstream_server.shipper.delivery.report import counted
 from millstream_server.shipper.delivery.sender import entry_space
 from millstream_server.shipper.files.context import ShipContext
 from millstream_server.shipper.files.store import PositionStore
 from millstream_server.shipper.journal import journalctl
-from millstream_server.shipper.journal.boots import positions_before
-from millstream_server.shipper.journal.cursors import BootPositions, Cursor, parse_cursor
+from millstream_server.shipper.journal.boots import converted_positions, end_positions
+from millstream_server.shipper.journal.cursors import NO_BOOT, BootPositions, Cursor, parse_cursor
 from millstream_server.shipper.journal.entries import JournalEntry, labels_of
+from millstream_server.shipper.journal.long_entries import lines_of
 from millstream_server.shipper.journal.own_output import output_of_this_process
 from millstream_server.shipper.journal.pieces import JoinedEntry, PieceJoiner
 from millstream_server.shipper.journal.reader import JournalReader
@@ -49,7 +49,7 @@ class JournalSource:
         self._journal: JournalReader | None = None
         self._reader: EntryReader | None = None
         self._acknowledged = BootPositions()
-        self._last_cursor = ""
+        self._last: Cursor | None = None
         self._unsaved_boots: set[str] = set()
         self._joiner = PieceJoiner()
         # The entries from the first held piece on, each with its offset in journalctl's output.
@@ -93,12 +93,12 @@ class JournalSource:
 
     def save(self) -> None:
         """Store the acknowledged cursors. Raises CommandError."""
-        if self._unsaved_boots:
+        if self._last and self._unsaved_boots:
             boots = {
                 boot: [cursor.text for cursor in self._acknowledged.by_sequence(boot).values()]
                 for boot in self._unsaved_boots
             }
-            self._store.save_cursor(self._last_cursor, boots)
+            self._store.save_cursor(self._last.text, boots)
             self._unsaved_boots.clear()
 
     def close(self) -> None:
@@ -109,8 +109,9 @@ class JournalSource:
     def _check_access(self) -> None:
         journalctl.check_access()
         if self._context.from_end:
-            last = journalctl.last_cursor()
-            self._store.propose_cursor(last.text if last else "")
+            ends = end_positions()
+            # Repeating the last cursor distinguishes one boot from the single cursor of 0.6.0.
+            self._store.propose_cursor(" ".join(cursor.text for cursor in ends + ends[-1:]))
         self._is_readable = True
 
     def _acquire(self) -> JournalReader | None:
@@ -135,20 +136,23 @@ class JournalSource:
     def _stored_cursors(self, last: str) -> list[Cursor]:
         """Return the cursors of all boots, followed by the last one. Raises CommandError."""
         try:
-            latest = parse_cursor(last)
-            cursors = list(map(parse_cursor, self._store.load_boot_cursors()))
+            cursors = list(map(parse_cursor, [*self._store.load_boot_cursors(), *last.split(" ")]))
         except ValueError as error:
             text = f"cannot use the stored position ({error}); sending the journal from its start"
             self._context.report.gap(text, is_certain=False)
             return []
-        return [*(cursors or self._convert(latest)), latest]
+        return cursors if len(cursors) > 1 else self._convert(cursors[0])
 
     def _convert(self, cursor: Cursor) -> list[Cursor]:
-        """Return the other boots' positions for a single cursor. Raises CommandError."""
-        positions = positions_before(cursor)
+        """Return the positions of all boots for a single cursor. Raises CommandError."""
+        positions = converted_positions(cursor)
         # Sending these boots again could duplicate most of the journal.
-        doubtful = [each.boot for each in positions if each.sequence != cursor.sequence]
-        if doubtful and not self._store.is_cursor_proposed:
+        doubtful = [
+            NO_BOOT if each.is_in_import else each.boot
+            for each in positions
+            if each.sequence != cursor.sequence and (not each.is_in_import or NO_BOOT in each.text)
+        ]
+        if doubtful:
             self._context.report.gap(
                 f"skipping {counted(len(doubtful), 'boot')} (such as {doubtful[0]}) up to the time "
                 "of the position that an older ship has stored; if a clock was slow, some of those "
@@ -192,7 +196,7 @@ class JournalSource:
         for entry, size in entries:
             offset = self._printed_offset
             self._printed_offset += size
-            if not self._own_output.includes(entry):
+            if entry.fields and not self._own_output.includes(entry):
                 self._queue(self._joiner.add(entry, offset, self._active_s))
             self._behind_piece.append((offset, entry.cursor))
             self._pass_joined_entries()
@@ -245,7 +249,7 @@ class JournalSource:
                 f"({sink.record_bytes_max}) are split into several records"
             )
         headers = tuple((dict(self._headers) | labels_of(entry, split_id)).items())
-        pieces = pieces_of(line, entry_space(sink, self._key, headers))
+        pieces = lines_of(entry, entry_space(sink, self._key, headers))
         self._send([TextEntry(piece, entry.time_ms, ()) for piece in pieces], headers)
 
     def _send(self, entries: list[TextEntry], headers: Headers | None = None) -> None:
@@ -270,4 +274,6 @@ class JournalSource:
         for cursor in cursors:
             self._acknowledged.advance(cursor)
             self._unsaved_boots.add(cursor.boot)
-            self._last_cursor = cursor.text
+            # The next run begins with the boot of the last cursor.
+            if not cursor.is_in_import or self._last is None or self._last.is_in_import:
+                self._last = cursor

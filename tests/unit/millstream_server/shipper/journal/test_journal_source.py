@@ -16,6 +16,7 @@ from millstream_server.shipper.delivery.options import ShipOptions
 from millstream_server.shipper.delivery.report import ShipReport
 from millstream_server.shipper.files.context import ShipContext
 from millstream_server.shipper.files.store import PositionStore
+from millstream_server.shipper.journal import journalctl
 from millstream_server.shipper.journal.printed_lines import BINARY_BYTES_MAX
 from millstream_server.shipper.journal.source import JournalSource
 from tests.fakes.journal_folder import START_MS, JournalFolder
@@ -177,7 +178,7 @@ def test_a_vacuum_that_overtakes_journalctl_is_reported(machine, journal):
     removed = [journal.write(*["old " * 100] * 3000), journal.write("lost")]
     journal.write("new")
     machine.start(follow=True)
-    wait_until(lambda: (machine.source.read(machine.now_s), machine.pending)[1], "an entry")
+    wait_until(lambda: (machine.source.read(machine.now_s), machine.entries)[1], "an entry")
     for path in removed:
         path.unlink()
     machine.follow_until(lambda: "possible gap" in machine.messages and "new" in machine.texts)
@@ -362,12 +363,116 @@ def test_machines_that_share_a_file_are_all_sent_without_a_gap(machine, journal,
     assert machine.messages == ""
 
 
-def test_imported_entries_without_a_boot_are_reported(machine, journal):
-    journal.write("a")
+@pytest.mark.parametrize("follow", [False, True])
+def test_imported_entries_without_a_boot_are_sent_once_whatever_their_times(
+    machine, journal, monkeypatch, follow
+):
+    monkeypatch.setattr("millstream_server.shipper.journal.imports._SCAN_ENTRIES", 3)
+    journal.log("system")
+    machine.start(follow=follow)
+
+    def ship(*texts):
+        if follow:
+            machine.stored.clear()
+            machine.follow_until(lambda: len(machine.texts) >= len(texts))
+        assert sorted(machine.texts if follow else machine.run()) == list(texts)
+
+    journal.boot, journal.uptime_us = None, 0
+    file = journal.write(*"abcdefg")
+    ship(*"abcdefg")
+    journal.time_ms -= 60_000
+    journal.write("h")
+    journal.write("i", append_to=file)
+    journal.boot, journal.uptime_us = 1, None
+    journal.write("j", append_to=file)
+    ship("h", "i", "j")
+    # The last entry gets the boot of its predecessor in the cursor, but not the field.
+    journal.write("k", {"MESSAGE": "l", "_BOOT_ID": []}, append_to=file)
+    ship("k", "l")
+    assert machine.run() == []
+    assert len(machine.run(again=True)) == 12
+    assert machine.messages == ""
+
+
+def test_an_import_is_resumed_after_a_crash_and_a_removed_part_is_reported(machine, journal):
     journal.boot = None
-    journal.write("imported")
-    assert machine.run() == ["a"]
-    assert "entries without the field _BOOT_ID" in machine.messages
+    file = journal.log("remote", "a")
+    machine.run()
+    journal.log("remote", "b")
+    machine.start()
+    machine.read_all()
+    assert [machine.run(), machine.run(), machine.messages] == [["b"], [], ""]
+    journal.log("other", "removed").unlink()
+    assert journal.log("remote", "c") == file
+    assert [machine.run(), machine.run()] == [["c"], []]
+    assert machine.messages.count("possible gap") == 1
+
+
+def test_an_import_that_reuses_its_numbers_after_a_power_failure_is_not_skipped(machine, journal):
+    journal.boot = None
+    file = journal.write("a")
+    synced = file.read_bytes()
+    journal.write("lost", "lost", append_to=file)
+    machine.run()
+    file.write_bytes(synced)
+    journal.write("b", append_to=file)
+    assert [machine.run(), machine.run()] == [["a", "b"], []]
+
+
+def test_an_import_is_sent_once_while_another_file_grows(machine, journal):
+    own = journal.write("a")
+    journal.boot, journal.time_ms = None, START_MS - 3_600_000
+    texts = [f"{number} {'text ' * 100}" for number in range(3000)]
+    journal.write(*texts)
+    machine.start()
+    wait_until(lambda: (machine.source.read(machine.now_s), len(machine.entries) > 1)[1], "entries")
+    journal.boot, journal.time_ms = 1, START_MS - 3_400_000
+    journal.write("b", append_to=own)
+    machine.read_all()
+    machine.acknowledge()
+    assert sorted(machine.texts + machine.run()) == sorted(["a", "b", *texts])
+
+
+@pytest.mark.parametrize("last_boot", [1, None])
+def test_an_upgrade_from_0_6_0_continues_the_entries_without_a_boot(machine, journal, last_boot):
+    own = journal.write("old")
+    journal.boot = None
+    imported = journal.write("old", "old", "old")
+    journal.boot = last_boot
+    journal.write("last", append_to=own if last_boot else imported)
+    with closing(PositionStore(machine.state, "logs/01")) as store:
+        store.save_cursor(json.loads(journal.printed()[-1])["__CURSOR"], {})
+    journal.boot = 1
+    journal.write("a", append_to=own)
+    journal.boot = None
+    journal.write("b", append_to=imported)
+    assert [machine.run(), machine.run()] == [["a", "b"], []]
+    assert "no longer has" not in machine.messages
+
+
+@pytest.mark.parametrize("boot", [2, None])
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_from_end_sends_all_entries_after_its_start_although_their_clock_is_slow(
+    machine, journal, boot, is_empty
+):
+    journal.write("old")
+    journal.boot, journal.time_ms = boot, START_MS - 60_000
+    file = None if is_empty else journal.write("old")
+    machine.start(topic="logs/", from_end=True)
+    journal.write("a", append_to=file)
+    assert [machine.run(from_end=True), machine.run(from_end=True)] == [["a"], []]
+    assert machine.messages == ""
+
+
+def test_from_end_sends_an_entry_that_is_written_while_it_looks_up_the_boots(
+    machine, journal, monkeypatch
+):
+    file = journal.write("old")
+    boots = journalctl.boots
+    with monkeypatch.context() as patch:
+        patch.setattr(journalctl, "boots", lambda: journal.write("a", append_to=file) and boots())
+        machine.start(topic="logs/", from_end=True)
+    assert machine.run(from_end=True) == ["a"]
 
 
 def test_from_end_skips_the_earlier_boots_but_not_a_later_one_with_a_slow_clock(machine, journal):
@@ -493,11 +598,27 @@ def test_an_entry_that_exceeds_a_record_is_split_in_its_place(machine, journal):
     machine.read_all()
     machine.acknowledge()
     first, *pieces, last = machine.stored
-    messages = [json.loads(line)["MESSAGE"] for line in (first, "".join(pieces), last)]
-    assert messages == ["a", "tea " * 2000, "b"]
+    assert [json.loads(line)["MESSAGE"] for line in (first, last)] == ["a", "b"]
+    assert "".join(machine.texts[1:-1]) == "tea " * 2000
     assert max(map(len, pieces)) < 1000
     assert {entry.timestamp_ms for entry in machine.entries[1:-1]} == {START_MS + 100}
     assert "are split" in machine.messages
+
+
+@pytest.mark.parametrize("is_joined", [False, True])
+@pytest.mark.parametrize("word", ['"thé"\t', "\x1b[1mtea "])
+def test_each_record_of_a_line_above_1_mib_is_json_with_the_entrys_fields(
+    machine, journal, is_joined, word
+):
+    message = word * 200_000
+    size = 48_000 if is_joined else len(message)
+    *parts, last = (message[at : at + size] for at in range(0, len(message), size))
+    fields = {"PRIORITY": "3", "CONTAINER_NAME": "shop"}
+    journal.write(*(partial(part) | fields for part in parts), piece(last) | fields)
+    is_whole = "".join(machine.run()) == message
+    assert is_whole
+    assert all(fields.items() <= json.loads(line).items() for line in machine.stored)
+    assert max(len(line.encode()) for line in machine.stored) < machine.record_bytes_max
 
 
 def piece(text, container="shop", **fields):
@@ -533,7 +654,7 @@ def test_a_crash_between_interleaved_pieces_loses_no_line(
     ("between", "texts"), [([], ["a", "shop"]), (["b"], ["a", "b", "sh", "op"])]
 )
 def test_a_stop_between_pieces_duplicates_nothing(machine, journal, between, texts):
-    file = journal.write("a", partial("sh"), *between)
+    file = journal.log("system", "a", partial("sh"), *between)
     machine.start(follow=True)
 
     def has_read_all():

@@ -19,6 +19,8 @@ def note(size):
 @pytest.mark.parametrize(
     ("fields", "stored"),
     [
+        ({"MESSAGE": [27, 195, 169, 34] * 20, "A": [97]}, {"MESSAGE": '\x1bé"' * 20, "A": "a"}),
+        ({"MESSAGE": ["a", [98]]}, {"MESSAGE": "a\nb"}),
         ({"A": [97] * 10}, {"A": "a" * 10}),
         ({"A": [97] * 11}, {"A": "a" * 10 + note(11)}),
         ({"A": [97] * 50, "B": [98] * 3}, {"A": "a" * 10 + note(50), "B": "bbb"}),
@@ -26,7 +28,7 @@ def note(size):
         ({"A": f'\\"{[1] * 50}\\', "B": []}, {"A": f'\\"{[1] * 50}\\', "B": ""}),
     ],
 )
-def test_only_binary_values_are_truncated_however_they_arrive(
+def test_only_binary_values_other_than_the_message_are_truncated_however_they_arrive(
     fields, stored, step, separators, monkeypatch
 ):
     monkeypatch.setattr(printed_lines, "BINARY_BYTES_MAX", 10)
