@@ -1,6 +1,5 @@
 """``millstream ship --journal`` sends journal files to a real node."""
 
-import json
 import sqlite3
 import subprocess
 import sys
@@ -55,18 +54,6 @@ def test_searches_find_the_entries_of_the_journal_beside_the_lines_of_files(user
         "service=cron.service host=web-1",
     ):
         assert len(user.find(query, "--until", "2026-01-05T08:00:01Z")) == 1, query
-
-
-def test_an_error_in_json_above_1_mib_is_one_problem(user, journal):
-    event = {"message": "payment failed", "body": "x" * 1_500_000, "level": "error", "order": 17}
-    journal.write(CART | {"MESSAGE": json.dumps(event)})
-    user.write("empty.log", "")
-    assert "2 records" in user.ship("empty.log", "--journal")
-    until = ("--until", "2026-01-05T08:00:01Z")
-    assert len(user.find("level=error order=17 service=cart split_line=*", *until)) == 2
-    options = ("--problems", "--since", "2026-01-05T07:00:00Z", *until, "--format", "jsonl")
-    [problem] = user.run("patterns", user.topic, *options).out.splitlines()
-    assert "payment failed" in problem
 
 
 def test_one_process_follows_the_journal_and_another_continues_after_it_is_killed(user, journal):

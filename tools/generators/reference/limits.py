@@ -155,7 +155,7 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 
 {head}
 | The binary fields of an entry, except its message | {_size(printed_lines.BINARY_BYTES_MAX)} in total, and then {_size(printed_lines.VALUE_BYTES_MIN)} of each further field. A longer field is truncated, and ends with a note of its size. |
-| The message and the text fields of an entry | No limit. An entry above the topic's `max.message.bytes` becomes several JSON records, which repeat its short values and divide the long ones. A message in JSON is divided in the same way. |
+| The message and the text fields of an entry | No limit. An entry above the topic's `max.message.bytes` is split into several records. |
 | The wait for the next piece of a split line | {pieces.PIECE_WAIT_S} s. The pieces that have arrived then become a record. |
 | A line of exactly 48 KiB, or a multiple | journald does not mark its end, so a line that follows within that wait is appended to it. A JSON object of 48 KiB is recognized as complete. |
 

@@ -16,7 +16,7 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.shipper.journal.cursors import Cursor, parse_cursor
 
 _TIME = "__REALTIME_TIMESTAMP"
-MESSAGE = "MESSAGE"
+_MESSAGE = "MESSAGE"
 # A line has only one level and one service. journald sets the fields with a leading _ itself.
 _SINGLE_VALUED = ("PRIORITY", "SYSLOG_IDENTIFIER", "CONTAINER_NAME")
 _LABEL_CHARS_MAX = 255
@@ -42,11 +42,7 @@ class JournalEntry(NamedTuple):
     @property
     def message(self) -> str:
         """The text of the entry."""
-        return str(self.fields[MESSAGE])
-
-    def with_message(self, message: str) -> "JournalEntry":
-        """Return the entry with another text."""
-        return JournalEntry(self.cursor, self.time_ms, {**self.fields, MESSAGE: message})
+        return str(self.fields[_MESSAGE])
 
     def line(self) -> bytes:
         """Return the JSON that is stored, without a line ending."""
@@ -62,17 +58,17 @@ def parse_entry(printed: bytes) -> JournalEntry:
         if not (isinstance(cursor, str) and isinstance(time, str)):
             raise TypeError("the cursor and the time must be strings")
         # journalctl prints the fields in random order, which compresses badly.
-        fields = {_TIME: time, MESSAGE: ""} | {
+        fields = {_TIME: time, _MESSAGE: ""} | {
             name: _text_or_texts(values[name]) for name in sorted(values) if name[:2] != "__"
         }
     except (msgspec.DecodeError, KeyError, TypeError) as error:
         raise ValueError(f"{type(error).__name__}: {error}") from None
-    if isinstance(messages := fields[MESSAGE], list):
-        fields[MESSAGE] = "\n".join(messages)
+    if isinstance(messages := fields[_MESSAGE], list):
+        fields[_MESSAGE] = "\n".join(messages)
     for name in _SINGLE_VALUED:
         if isinstance(repeated := fields.get(name), list):
             fields[name] = repeated[0]
-    message = values.get(MESSAGE)
+    message = values.get(_MESSAGE)
     numbers = (
         [each for each in message if isinstance(each, int)] if isinstance(message, list) else []
     )
@@ -88,7 +84,7 @@ def cursor_in(printed: bytes) -> Cursor:
 
 
 def labels_of(entry: JournalEntry, split_id: str) -> dict[str, bytes]:
-    """Return the headers for an entry that is split, because a piece may lack its level."""
+    """Return the headers for an entry that is split, because the JSON of a piece is incomplete."""
     line = ParsedLine("", None, entry.line(), ())
     texts = {name: cached_field(name).read(line).main_text for name in ("service", "host")}
     texts["level"] = shown_level(LEVEL.read(line))

@@ -13,6 +13,7 @@ from millstream_server.logs.entries.encodings import UTF_8
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.entries.split_ids import SplitIds
+from millstream_server.logs.fields.split_lines import pieces_of
 from millstream_server.shipper.delivery.report import counted
 from millstream_server.shipper.delivery.sender import entry_space
 from millstream_server.shipper.files.context import ShipContext
@@ -21,7 +22,6 @@ from millstream_server.shipper.journal import journalctl
 from millstream_server.shipper.journal.boots import converted_positions, end_positions
 from millstream_server.shipper.journal.cursors import NO_BOOT, BootPositions, Cursor, parse_cursor
 from millstream_server.shipper.journal.entries import JournalEntry, labels_of
-from millstream_server.shipper.journal.long_entries import lines_of
 from millstream_server.shipper.journal.own_output import output_of_this_process
 from millstream_server.shipper.journal.pieces import JoinedEntry, PieceJoiner
 from millstream_server.shipper.journal.reader import JournalReader
@@ -249,7 +249,7 @@ class JournalSource:
                 f"({sink.record_bytes_max}) are split into several records"
             )
         headers = tuple((dict(self._headers) | labels_of(entry, split_id)).items())
-        pieces = lines_of(entry, entry_space(sink, self._key, headers))
+        pieces = pieces_of(line, entry_space(sink, self._key, headers))
         self._send([TextEntry(piece, entry.time_ms, ()) for piece in pieces], headers)
 
     def _send(self, entries: list[TextEntry], headers: Headers | None = None) -> None:

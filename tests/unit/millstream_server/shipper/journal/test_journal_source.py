@@ -598,8 +598,8 @@ def test_an_entry_that_exceeds_a_record_is_split_in_its_place(machine, journal):
     machine.read_all()
     machine.acknowledge()
     first, *pieces, last = machine.stored
-    assert [json.loads(line)["MESSAGE"] for line in (first, last)] == ["a", "b"]
-    assert "".join(machine.texts[1:-1]) == "tea " * 2000
+    messages = [json.loads(line)["MESSAGE"] for line in (first, "".join(pieces), last)]
+    assert messages == ["a", "tea " * 2000, "b"]
     assert max(map(len, pieces)) < 1000
     assert {entry.timestamp_ms for entry in machine.entries[1:-1]} == {START_MS + 100}
     assert "are split" in machine.messages
@@ -607,7 +607,7 @@ def test_an_entry_that_exceeds_a_record_is_split_in_its_place(machine, journal):
 
 @pytest.mark.parametrize("is_joined", [False, True])
 @pytest.mark.parametrize("word", ['"thé"\t', "\x1b[1mtea "])
-def test_each_record_of_a_line_above_1_mib_is_json_with_the_entrys_fields(
+def test_the_records_of_a_line_above_1_mib_add_up_to_the_whole_entry(
     machine, journal, is_joined, word
 ):
     message = word * 200_000
@@ -615,9 +615,13 @@ def test_each_record_of_a_line_above_1_mib_is_json_with_the_entrys_fields(
     *parts, last = (message[at : at + size] for at in range(0, len(message), size))
     fields = {"PRIORITY": "3", "CONTAINER_NAME": "shop"}
     journal.write(*(partial(part) | fields for part in parts), piece(last) | fields)
-    is_whole = "".join(machine.run()) == message
+    machine.start()
+    machine.read_all()
+    machine.acknowledge()
+    is_whole = (fields | {"MESSAGE": message}).items() <= json.loads(
+        "".join(machine.stored)
+    ).items()
     assert is_whole
-    assert all(fields.items() <= json.loads(line).items() for line in machine.stored)
     assert max(len(line.encode()) for line in machine.stored) < machine.record_bytes_max
 
 
