@@ -96,6 +96,11 @@ def labels_of(entry: JournalEntry, split_id: str) -> dict[str, bytes]:
     }
 
 
+def text_of(data: bytes | bytearray) -> str:
+    """Return a binary value as text. Bytes that are not UTF-8 become escapes like ``\\xff``."""
+    return data.decode("utf-8", "backslashreplace")
+
+
 def _text_or_texts(value: _Value) -> str | list[str]:
     if isinstance(value, str) or not value or isinstance(value[0], int):
         return _text(value)
@@ -103,9 +108,9 @@ def _text_or_texts(value: _Value) -> str | list[str]:
 
 
 def _text(value: object) -> str:
-    """Bytes that are not UTF-8 become escapes such as ``\\xff``. Raises TypeError or ValueError."""
+    """Raises TypeError or ValueError."""
     if isinstance(value, str):
         return value
     if not isinstance(value, list):
         raise TypeError("a repeated field has a number")
-    return bytes(value).decode("utf-8", "backslashreplace")
+    return text_of(bytes(value))
