@@ -618,10 +618,11 @@ def test_the_records_of_a_line_above_1_mib_add_up_to_the_whole_entry(
     machine.start()
     machine.read_all()
     machine.acknowledge()
-    is_whole = (fields | {"MESSAGE": message}).items() <= json.loads(
-        "".join(machine.stored)
-    ).items()
+    # Pieces that take several megabytes in journalctl's output are joined into several entries.
+    entries = json.loads(f"[{''.join(machine.stored).replace('}{', '},{')}]")
+    is_whole = "".join(entry["MESSAGE"] for entry in entries) == message
     assert is_whole
+    assert all(fields.items() <= entry.items() for entry in entries)
     assert max(len(line.encode()) for line in machine.stored) < machine.record_bytes_max
 
 
