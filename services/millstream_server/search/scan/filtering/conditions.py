@@ -77,7 +77,7 @@ def _by_occurrences(term: FieldTerm, placed: list[PlacedValues], row_count: int)
     # These terms test every text, so only the rest of a line can add a match.
     seen = always_seen(term.field, placed, with_mentions=term.with_mentions)
     certain = verdict.certain if len(seen) == len(placed) else decide(seen).certain
-    return MatchVerdict(certain, verdict.certain)
+    return MatchVerdict(certain, verdict.possible)
 
 
 def _by_spelling(term: FieldTerm, block: LineBlock) -> MatchVerdict:

@@ -1,0 +1,85 @@
+"""The infinities of an event are numbers in comparisons. In a log line, they are words."""
+
+import json
+from math import inf, isfinite, nan
+from operator import ge, gt, le, lt
+
+import pytest
+
+from millstream_server.policies.rewriting.messages import PolicyRule
+from tests.fakes.all_tiers import logs_in_all_tiers
+from tests.fakes.events import Events
+from tests.fakes.random_events import Member, schema_in
+from tests.fakes.schema_sources import field, record
+from tests.unit.millstream_server.policies.test_conditions_with_schemas import CUSTOMERS, stored
+from tests.unit.millstream_server.search.test_events_in_all_tiers import erased
+
+NUMBERS = [inf, -inf, nan, 2.0, -5.0]
+LOG_LINES = [b'{"x":"Infinity"}', b'{"x":-Infinity}', b"x=Infinity", b"x=inf", b"x=-inf"]
+SIGNS = {">": gt, ">=": ge, "<": lt, "<=": le}
+
+
+def spelled(number):
+    return number if isfinite(number) else json.dumps(number)
+
+
+async def offsets(log, query):
+    return [hit.record.offset for hit in (await log.search(query, limit=2000)).hits]
+
+
+@pytest.mark.parametrize("others", [0, 600])
+@pytest.mark.parametrize("language", ["AVRO", "PROTOBUF"])
+async def test_a_comparison_finds_the_infinities_of_events_only(tmp_path, language, others):
+    events = Events()
+    members = [Member("x", "double"), Member("xs", "double", is_array=True)]
+    write = events.add(language, schema_in(language, members))
+    numbers = [*NUMBERS, *(at + 0.5 for at in range(others))]
+    values = [*(write({"x": x, "xs": [x, x]}) for x in map(spelled, numbers)), *LOG_LINES]
+    for log in logs_in_all_tiers(tmp_path, [(None, value, []) for value in values], events):
+        for sign, compare in SIGNS.items():
+            expected = [at for at, x in enumerate(numbers) if compare(x, 1)]
+            assert await offsets(log, f"x{sign}1") == expected
+            assert await offsets(log, f"xs{sign}1") == expected
+            assert await erased(log, f"x{sign}1") == (set(expected), 0)
+            [rest] = (await log.search(f"NOT x{sign}1", count={})).counts
+            assert rest.count == len(values) - len(expected)
+            for bound in inf, -inf:
+                expected = [at for at, x in enumerate(numbers) if compare(x, bound)]
+                assert await offsets(log, f"xs{sign}{spelled(bound)}") == expected
+        names = ["sum(x)", "min(x)", "max(x)"]
+        found = await log.search("xs=*", count={"statistics": names})
+        finite = list(filter(isfinite, numbers))
+        assert [each.value for each in found.counts[0].statistics] == [sum(finite), -5, max(finite)]
+        assert found.progress.warnings == [
+            f"Statistics skipped 3 of {len(numbers)} values of x. Only finite numbers count, and "
+            "'NaN' is not one."
+        ]
+
+
+@pytest.mark.parametrize("others", [0, 600])
+async def test_a_comparison_finds_an_infinite_key(tmp_path, others):
+    events = Events()
+    write = events.add("AVRO", "double")
+    value = events.add("AVRO", record("Reading", field("id", "long")))({"id": 1})
+    contents = [(write(spelled(x)), value, []) for x in (*NUMBERS, *[0.5] * others)]
+    for log in logs_in_all_tiers(tmp_path, contents, events):
+        assert await offsets(log, "key>1") == [0, 3]
+
+
+async def test_an_infinite_bound_is_a_text_in_a_log_line(tmp_path):
+    values = [b"x=-5", b"x=5", b"x=inf", b"x=NaN"]
+    for log in logs_in_all_tiers(tmp_path, [(None, value, []) for value in values], Events()):
+        assert await offsets(log, "x>-Infinity") == [1, 2, 3]
+
+
+@pytest.mark.parametrize("copies", [1, 30])
+async def test_only_a_confirmed_policy_takes_the_infinity_of_an_event_for_a_number(copies):
+    events = Events()
+    write = events.add("AVRO", record("Reading", field("x", "double"), field("customer", "string")))
+    event, masked = (write({"x": "Infinity", "customer": name}) for name in ("Ann", "MASKED-p"))
+    lines = [b'{"x":"Infinity"}', b"x=Infinity", b"x=inf"]
+    values = [event, *lines] * copies
+    assert await stored(events, PolicyRule("p", "x>1", 0.0), values) == [None, *lines] * copies
+    assert await stored(events, PolicyRule("p", "x>1", 0.0, reads_schemas=False), values) == values
+    mask = PolicyRule("p", "NOT x>1", 1.0, CUSTOMERS, reads_schemas=False)
+    assert await stored(events, mask, [event] * copies) == [masked] * copies
