@@ -539,3 +539,19 @@ def test_consumers_and_admins_take_a_time_as_text(client):
         consumer.assign([place])
         consumer.seek_to_time(time)
         assert consumer.position(place) == 1
+
+
+def test_tables_and_a_search_agree_on_a_decimal_that_exceeds_its_precision(client):
+    money = {"type": "bytes", "logicalType": "decimal", "precision": 3, "scale": 2}
+    schema = {"type": "record", "name": "Tip", "fields": [{"name": "fee", "type": money}]}
+    with Admin(**client) as admin, Producer(**client) as producer:
+        admin.create_topics([NewTopic("tips", 2)])
+        registered = admin.register_schema("tips-value", Schema(json.dumps(schema)))
+        for partition, cents in enumerate((150, 30_000)):
+            value = prefix(registered.version.id) + b"\x04" + cents.to_bytes(2)
+            producer.send("tips", value, partition=partition)
+    table = read_table("tips", **client)
+    assert table["fee"].to_pylist() == [Decimal("1.50"), Decimal("300.00")]
+    assert read_batches("tips", **client).read_all().equals(table)
+    [total] = search_counts("tips", stats=["sum(fee)"], **client)
+    assert total.stats == {"sum(fee)": 301.5}

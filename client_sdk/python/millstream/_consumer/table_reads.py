@@ -1,7 +1,7 @@
 """``read_table`` and ``read_batches``: read a topic into Arrow."""
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
@@ -19,6 +19,7 @@ from millstream._tables.selection import Offsets, Selection, offsets_by_partitio
 from millstream._typed.topic import Topic, topic_name
 
 if TYPE_CHECKING:
+    from millstream._tables.columns import Columns
     from millstream._tables.spool import Spool
 
 _log = get_logger("millstream")
@@ -54,8 +55,9 @@ def read_table(
     The columns ``@partition``, ``@offset``, ``@timestamp``, ``@key``, ``@headers`` and
     ``@tombstone`` follow. The keys are decoded if all have a schema, and else text or bytes. If a
     value cannot be decoded completely, ``@error`` has the reason and ``@value`` its bytes, and a
-    warning is logged. A time outside the years 1 to 9999 and a decimal that exceeds its precision
-    are null, and are reported in the same way. So is a long that a promotion to a double rounds.
+    warning is logged. A time outside the years 1 to 9999 is null, and is reported in the same way.
+    So is a long that a promotion to a double rounds. A decimal that exceeds its precision widens
+    its column.
     The rows are ordered by partition and offset. A warning says if an open transaction hides any.
 
     Args:
@@ -158,6 +160,7 @@ def _read(
         observe(columns := Columns(schemas), selected())
         if (schema := run(lookups.look_up_latest(client, name))) is not None:
             columns.expect(schema)
+        decoded = _with_same_columns(columns, selected, in_memory=in_memory)
         if as_text := columns.numbers_as_text():
             _offsets_log.warning(
                 "the numbers in %s of %s are text, because a decimal has at most 38 digits; "
@@ -166,8 +169,21 @@ def _read(
                 name,
             )
         lookups.check_not_restored(client, restores)
-        batches = _reported(name, map(columns.decode, selected()), cleanup.pop_all())
+        batches = _reported(name, decoded, cleanup.pop_all())
     return arrow.RecordBatchReader.from_batches(columns.schema(), batches)
+
+
+def _with_same_columns(
+    columns: "Columns", batches: Callable[[], Iterator[Any]], *, in_memory: bool
+) -> Iterable[Any]:
+    """Return the decoded batches. The last one may still widen the column of a decimal, so batches
+    that cannot stay in memory are decoded twice."""
+    if columns.may_widen():
+        schema = columns.schema()
+        kept = [batch for batch in map(columns.decode, batches()) if in_memory]
+        if in_memory and columns.schema() == schema:
+            return kept
+    return map(columns.decode, batches())
 
 
 def _ranges(

@@ -73,10 +73,11 @@ class AvroReader:
     """The reader of an Avro schema. Raises ValueError if its values cannot be read safely."""
 
     def __init__(self, text: str, dependencies: Iterable[str]) -> None:
-        root = writer_schema.parse(text, dependencies)
+        self._root = root = writer_schema.parse(text, dependencies)
         self._read_datum = writer_schema.datum_reader(root)
         self._column = _column(root, shapes.Expansion())
         self.shape = self._column.shape
+        self.widen()  # For the defaults.
         self.type_name = str(root.get("name", root["type"]))
         self._mark = secrets.token_hex(8)
         self._native: tuple[Any, str] | None = None
@@ -86,7 +87,15 @@ class AvroReader:
             self._native = import_module("pyruhvro").deserialize_array, json.dumps(marked)
 
     def observe(self, payloads: Array) -> None:
-        """Do nothing, because the schema determines the shape."""
+        """Do nothing, because the schema determines the shape, unless ``widen`` finds otherwise."""
+
+    def widen(self) -> bool:
+        """Extend the shape for the decimals that were too long so far. True if there were any."""
+        column = _column(self._root, shapes.Expansion())
+        is_wider: bool = column.shape.type != self.shape.type
+        if is_wider:
+            self._column, self.shape = column, column.shape
+        return is_wider
 
     def read_at_once(self, payloads: Array) -> Array | None:
         """Return the values, or None without pyruhvro. Raises BAD_VALUE."""

@@ -67,7 +67,7 @@ def conversion(node: Node) -> tuple[Scalar, Callable[[Array], Array]]:
             numbers = shapes.Numbers(precision - scale, scale, fit_long=False, fit_double=False)
             return Scalar(pa.string(), numbers=numbers), partial(_large_decimals, scale=scale)
         exact = pa.decimal128(precision, scale)
-        return Scalar(exact), partial(_decimals, kind=exact)
+        return Scalar(exact), partial(_decimals, kind=exact, node=node)
     if plain == shapes.BYTES:
         return plain, lambda array: array.view(pa.binary())
     return plain, lambda array: array.cast(plain.type)
@@ -94,8 +94,9 @@ def _large_decimals(array: Array, scale: int) -> Array:
     return pa.array([None if one is None else decimal_text(one, scale) for one in values], "string")
 
 
-def _decimals(array: Array, kind: Any) -> Array:
-    """Reverse the bytes of each number, and extend its sign."""
+def _decimals(array: Array, kind: Any, node: Node) -> Array:
+    """Reverse the bytes of each number, and extend its sign. Avro does not enforce a precision.
+    A number that exceeds it raises that of ``node``, so that the next conversion can hold it."""
     offsets, data = _data(array)
     sizes = np.diff(offsets)
     numbers = np.zeros((len(array), _DECIMAL_BYTES), np.uint8)
@@ -104,10 +105,17 @@ def _decimals(array: Array, kind: Any) -> Array:
         written = data[offsets[rows, None] + np.arange(size - 1, -1, -1)]
         sign = (written[:, min(size, _DECIMAL_BYTES) - 1, None] >> 7) * np.uint8(255)
         if (written[:, _DECIMAL_BYTES:] != sign).any():
+            if size <= _LARGE_DECIMAL_BYTES_MAX:
+                node["precision"] = shapes.DIGITS_MAX + 1
             raise ValueError("one of its decimals has more digits than its schema allows")
         numbers[rows, :size] = written[:, :_DECIMAL_BYTES]
         numbers[rows, size:] = sign
-    return _fixed_width(kind, numbers, array)
+    decimals = _fixed_width(kind, numbers, array)
+    for extreme in pc.min_max(decimals.view(pa.decimal128(shapes.DIGITS_MAX))).values():
+        if extreme.is_valid:
+            digits = len(extreme.cast(pa.string()).as_py().removeprefix("-"))
+            node["precision"] = max(node["precision"], digits)
+    return decimals
 
 
 def _data(array: Array) -> tuple[Any, Any]:

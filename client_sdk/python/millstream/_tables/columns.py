@@ -1,7 +1,8 @@
 """Turns batches of stored records into batches of their fields. No I/O.
 
 The caller adds the schemas that ``missing`` returns, and lets ``observe`` see each batch before it
-is decoded. All batches that are decoded after the last observation have the same columns.
+is decoded. All batches that are decoded after the last observation have the same columns, unless
+an Avro decimal exceeds its precision. Only decoding reveals that, and it then widens the column.
 """
 
 from collections.abc import Iterator, Mapping
@@ -60,6 +61,15 @@ class _Readers:
         """Return the readers from the oldest schema to the newest."""
         readers = (self._readers[name] for name in sorted(self._readers))
         return [reader for reader in readers if not isinstance(reader, str)]
+
+    def of_decimals(self) -> list[AvroReader]:
+        """Return the readers whose shapes may turn out to be too narrow."""
+        of_avro = (reader for reader in self.all() if isinstance(reader, AvroReader))
+        return [reader for reader in of_avro if shapes.has_decimals(reader.shape)]
+
+    def widen(self) -> bool:
+        """Extend the shapes for the decimals that were too long. True if there were any."""
+        return sum(reader.widen() for reader in self.of_decimals()) > 0
 
     def parts(self, groups: list[Group]) -> Iterator[_Part]:
         for group in groups:
@@ -141,8 +151,9 @@ class Columns:
             if isinstance(reader, str):
                 return False
             reader.observe(payloads)
-            if read(reader, payloads)[1]:
-                return False
+            while read(reader, payloads)[1]:
+                if not self._keys.widen():
+                    return False
         return True
 
     def schema(self) -> Any:
@@ -157,12 +168,18 @@ class Columns:
         """Return the fields whose numbers are text, because no decimal has enough digits."""
         return list(shapes.numbers_as_text(self._shapes()[0]))
 
+    def may_widen(self) -> bool:
+        """Return True if decoding a batch can still change the columns."""
+        return bool(self._values.of_decimals())
+
     def decode(self, batch: Any) -> Any:
         """Return the fields of an observed batch, with the columns about its records."""
         values, key = self._shapes()
         problems: Problems = {}
         parts = self._values.parts(_groups(batch, "value"))
         fields = _decoded(parts, len(batch), values, problems, as_fields=True).flatten()
+        if problems and self._values.widen():
+            return self.decode(batch)
         if self._key_forms == {"schema"}:
             keys = _decoded(self._keys.parts(_groups(batch, "key")), len(batch), key, problems)
         else:

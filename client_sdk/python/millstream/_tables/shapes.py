@@ -203,6 +203,15 @@ def numbers_as_text(shape: Shape, path: str = "") -> Iterator[str]:
         yield path.removeprefix(".")
 
 
+def has_decimals(shape: Shape) -> bool:
+    """Return True if any part has a decimal type."""
+    if isinstance(shape, Struct):
+        return any(has_decimals(field.shape) for field in shape.fields)
+    if isinstance(shape, List | Map):
+        return has_decimals(shape.item)
+    return bool(pa.types.is_decimal(shape.type))
+
+
 def time_range(kind: Any) -> range | None:
     """Return the stored numbers of a date, a timestamp or a duration that Python and pandas can
     hold. Returns None for any other Arrow type."""

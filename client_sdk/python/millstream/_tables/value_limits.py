@@ -2,7 +2,8 @@
 
 Arrow holds any number as a time. But one time after the year 9999, such as the largest long for
 "never", makes pandas or Polars fail for the whole table, with an error that names no record.
-Avro does not enforce the precision of a decimal, but Parquet and DuckDB rely on it.
+Avro does not enforce the precision of a decimal, but Parquet and DuckDB rely on it. For such a
+null, ``Columns`` decodes the batch again with a wider type.
 """
 
 from decimal import Decimal

@@ -193,8 +193,7 @@ def test_random_avro_is_read_as_written_and_both_libraries_agree_on_corrupt_valu
         (array("long"), [1], long(2**60)),
         (array("boolean"), [True], long(2**60) + b"\1"),
         ({"type": "map", "values": "long"}, {"a": 1}, b"\2\2\xff\2\0"),
-        (MONEY, Decimal("1.50"), long(8) + b"\x7f" * 8),
-        (MONEY, Decimal("-1.50"), long(20) + b"\1" + bytes(19)),
+        (MONEY, Decimal("-1.50"), long(1001) + b"\1" + bytes(1000)),
         ({"type": "string", "logicalType": "uuid"}, UUID(int=1), b"\2a"),
         ({"type": "int", "logicalType": "time-millis"}, time(1), long(-1)),
         (["null", "Order"], None, b"\2" * 100_000 + b"\0"),
@@ -319,16 +318,35 @@ def test_a_reused_name_has_the_oldest_values_as_for_a_reader_of_the_newest_schem
     assert fields_of(batch)[0] == expected == {"a": 1, "b": None}
 
 
-def test_a_decimal_that_exceeds_its_precision_is_null_and_its_field_is_named():
+@pytest.mark.parametrize(
+    ("fee", "kind"),
+    [
+        ("-9999999999.99", pa.decimal128(12, 2)),
+        ("-10000000000.00", pa.decimal128(13, 2)),
+        ("9" * 36 + ".99", pa.decimal128(38, 2)),
+        ("1" + "0" * 36 + ".00", pa.string()),
+        ("-" + "7" * 50 + ".01", pa.string()),
+    ],
+)
+def test_a_decimal_that_exceeds_its_precision_widens_only_its_column(fee, kind):
     wide, schema = (
-        record(id="long", fees=array(MONEY | {"precision": digits})) for digits in (30, 12)
+        record(total=MONEY, fees=array(MONEY | {"precision": digits})) for digits in (60, 12)
     )
-    largest = Decimal("9999999999.99")
-    rows = [{"id": 1, "fees": [largest, -largest]}, {"id": 2, "fees": [largest, -largest - 1]}]
+    rows = [{"total": Decimal(1), "fees": [Decimal(text)]} for text in ("0.50", fee)]
     batch = decoded([avro(wide, row) for row in rows], schema)
-    assert fields_of(batch) == [rows[0], {"id": 2, "fees": [largest, None]}]
-    reason = "fees has more than the 12 digits of its schema, so it is null"
-    assert batch["@error"].to_pylist() == [None, reason]
+    assert batch.schema.types[:2] == [pa.decimal128(12, 2), pa.list_(kind)]
+    assert list(map(str, batch["fees"].flatten().to_pylist())) == ["0.50", fee]
+    assert batch["@error"].to_pylist() == [None, None]
+
+
+def test_a_key_and_a_default_may_exceed_their_precision():
+    cent = MONEY | {"precision": 2}
+    older, newer = record(id="long"), record(id="long", fee=({"type": cent, "default": "x"},))
+    key = avro(record(n=MONEY), {"n": Decimal("123.45")}, 3)
+    values = [avro(older, {"id": 1}), avro(newer, {"id": 2, "fee": Decimal("0.01")}, 2)]
+    batch = decoded(values, older, newer, record(n=cent), keys=[key, key])
+    assert batch["fee"].to_pylist() == [Decimal("1.20"), Decimal("0.01")]
+    assert batch["@key"].to_pylist() == [{"n": Decimal("123.45")}] * 2
 
 
 def test_a_binary_value_without_a_schema_says_so():
