@@ -52,7 +52,11 @@ test("a proposed name is not taken", () => {
 });
 
 test("counts are exact, and small statistics keep their digits", () => {
-  expect([1234567, 0.00123456, 0].map(valueText)).toEqual(["1,234,567", "0.001235", "0"]);
+  expect([1234567, 0.00123456, 0].map((value) => valueText(value))).toEqual([
+    "1,234,567",
+    "0.001235",
+    "0",
+  ]);
 });
 
 test.each([
@@ -70,4 +74,9 @@ test.each([
   ["Disk <*> is full", "pattern=Disk <*> is full"],
 ])("the history explains only a pattern that has no name: %s", (pattern, text) => {
   expect(eventGroupText({ pattern })).toBe(text);
+});
+
+test("a large value keeps the digits that its double lacks", () => {
+  expect(valueText(2 ** 53, "9007199254740993")).toBe("9,007,199,254,740,993");
+  expect(valueText(2 ** 53 - 1)).toBe("9,007,199,254,740,991");
 });

@@ -277,6 +277,7 @@ class AlertRule(_message.Message):
     GROUP_IDS_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     IGNORED_FINDINGS_FIELD_NUMBER: _builtins.int
+    EXACT_ABOVE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Up to 100 ASCII letters, digits, dots, underscores and hyphens. Unique in the cluster."""
     query: _builtins.str
@@ -305,6 +306,10 @@ class AlertRule(_message.Message):
     """How long the condition must be absent without interruption before a group resolves, milliseconds. Zero: it resolves at once."""
     remind_ms: _builtins.int
     """The time between two reminders of a group that keeps firing, milliseconds; at least a minute. Zero: no reminders."""
+    exact_above: _builtins.str
+    """The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double.
+    It needs metadata version 17.
+    """
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`. A rule on consumers without topics watches all topics. Not for HEALTH."""
@@ -354,10 +359,11 @@ class AlertRule(_message.Message):
         group_ids: _abc.Iterable[_builtins.str] | None = ...,
         findings: _abc.Iterable[_builtins.str] | None = ...,
         ignored_findings: _abc.Iterable[_builtins.str] | None = ...,
+        exact_above: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["above", b"above", "baseline_ms", b"baseline_ms", "description", b"description", "destinations", b"destinations", "findings", b"findings", "for_ms", b"for_ms", "group_by", b"group_by", "group_ids", b"group_ids", "ignored_findings", b"ignored_findings", "keep_firing_ms", b"keep_firing_ms", "kind", b"kind", "labels", b"labels", "name", b"name", "query", b"query", "remind_ms", b"remind_ms", "statistic", b"statistic", "topics", b"topics", "window_ms", b"window_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["above", b"above", "baseline_ms", b"baseline_ms", "description", b"description", "destinations", b"destinations", "exact_above", b"exact_above", "findings", b"findings", "for_ms", b"for_ms", "group_by", b"group_by", "group_ids", b"group_ids", "ignored_findings", b"ignored_findings", "keep_firing_ms", b"keep_firing_ms", "kind", b"kind", "labels", b"labels", "name", b"name", "query", b"query", "remind_ms", b"remind_ms", "statistic", b"statistic", "topics", b"topics", "window_ms", b"window_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -442,6 +448,7 @@ class AlertStatus(_message.Message):
     DELIVERY_ERROR_FIELD_NUMBER: _builtins.int
     PENDING_FIELD_NUMBER: _builtins.int
     PENDING_TOTAL_FIELD_NUMBER: _builtins.int
+    EXACT_VALUE_FIELD_NUMBER: _builtins.int
     state: Global___AlertState.ValueType
     """The state."""
     value: _builtins.float
@@ -458,6 +465,8 @@ class AlertStatus(_message.Message):
     """Why a notification has not been delivered yet. Empty: no delivery is failing."""
     pending_total: _builtins.int
     """The number of these groups."""
+    exact_value: _builtins.str
+    """`value` in plain decimal notation, if the double may lack some of its digits."""
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences for people about probable mistakes, such as a field that no line has."""
@@ -486,10 +495,11 @@ class AlertStatus(_message.Message):
         delivery_error: _builtins.str = ...,
         pending: _abc.Iterable[Global___AlertFiring] | None = ...,
         pending_total: _builtins.int = ...,
+        exact_value: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "value", b"value"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "delivery_error", b"delivery_error", "error", b"error", "evaluated_ms", b"evaluated_ms", "firing", b"firing", "firing_total", b"firing_total", "pending", b"pending", "pending_total", b"pending_total", "since_ms", b"since_ms", "state", b"state", "value", b"value", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "delivery_error", b"delivery_error", "error", b"error", "evaluated_ms", b"evaluated_ms", "exact_value", b"exact_value", "firing", b"firing", "firing_total", b"firing_total", "pending", b"pending", "pending_total", b"pending_total", "since_ms", b"since_ms", "state", b"state", "value", b"value", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__value: _TypeAlias = _typing.Literal["value"]  # noqa: Y015
     _WhichOneofArgType__value: _TypeAlias = _typing.Literal["_value", b"_value"]  # noqa: Y015
@@ -531,6 +541,7 @@ class AlertFiring(_message.Message):
     LINES_SINCE_MS_FIELD_NUMBER: _builtins.int
     LINES_UNTIL_MS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    EXACT_VALUE_FIELD_NUMBER: _builtins.int
     value: _builtins.float
     """The current count or statistic. In a test, it is the highest of the period."""
     since_ms: _builtins.int
@@ -547,6 +558,8 @@ class AlertFiring(_message.Message):
     """The end of that search. Zero: it has no end."""
     message: _builtins.str
     """Only for rules on consumers and health, which have no lines: a sentence for people about the current state."""
+    exact_value: _builtins.str
+    """As in `AlertStatus`."""
     @_builtins.property
     def group(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The value of each field of `AlertRule.group_by`. For NEW_PATTERN, the key `pattern` has the template. A rule on consumers has the
@@ -564,10 +577,11 @@ class AlertFiring(_message.Message):
         lines_since_ms: _builtins.int = ...,
         lines_until_ms: _builtins.int = ...,
         message: _builtins.str = ...,
+        exact_value: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "lines_since_ms", b"lines_since_ms", "lines_until_ms", b"lines_until_ms", "message", b"message", "query", b"query", "since_ms", b"since_ms", "until_ms", b"until_ms", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exact_value", b"exact_value", "group", b"group", "lines_since_ms", b"lines_since_ms", "lines_until_ms", b"lines_until_ms", "message", b"message", "query", b"query", "since_ms", b"since_ms", "until_ms", b"until_ms", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1121,6 +1135,7 @@ class TestAlertRuleResponse(_message.Message):
     PEAK_VALUE_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     SUGGESTION_FIELD_NUMBER: _builtins.int
+    EXACT_PEAK_VALUE_FIELD_NUMBER: _builtins.int
     firings_total: _builtins.int
     """The number of these periods."""
     since_ms: _builtins.int
@@ -1131,6 +1146,8 @@ class TestAlertRuleResponse(_message.Message):
     """The time between two evaluations of the test, milliseconds."""
     peak_value: _builtins.float
     """The highest count or statistic of any window, which helps to choose a threshold. Unset: there is none."""
+    exact_peak_value: _builtins.str
+    """`peak_value` in plain decimal notation, if the double may lack some of its digits."""
     @_builtins.property
     def firings(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlertFiring]:
         """The periods in which the rule would have fired, oldest first. A long list is cut."""
@@ -1154,10 +1171,11 @@ class TestAlertRuleResponse(_message.Message):
         peak_value: _builtins.float | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         suggestion: Global___AlertSuggestion | None = ...,
+        exact_peak_value: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "peak_value", b"peak_value", "suggestion", b"suggestion"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "firings", b"firings", "firings_total", b"firings_total", "peak_value", b"peak_value", "since_ms", b"since_ms", "step_ms", b"step_ms", "suggestion", b"suggestion", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "exact_peak_value", b"exact_peak_value", "firings", b"firings", "firings_total", b"firings_total", "peak_value", b"peak_value", "since_ms", b"since_ms", "step_ms", b"step_ms", "suggestion", b"suggestion", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__peak_value: _TypeAlias = _typing.Literal["peak_value"]  # noqa: Y015
     _WhichOneofArgType__peak_value: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value"]  # noqa: Y015
@@ -1296,6 +1314,7 @@ class AlertEvent(_message.Message):
     LINES_UNTIL_MS_FIELD_NUMBER: _builtins.int
     RULE_KIND_FIELD_NUMBER: _builtins.int
     GROUP_IDS_FIELD_NUMBER: _builtins.int
+    EXACT_VALUE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The id of the event's notification."""
     rule: _builtins.str
@@ -1322,6 +1341,8 @@ class AlertEvent(_message.Message):
     """As in `AlertFiring`."""
     rule_kind: Global___AlertKind.ValueType
     """`AlertRule.kind` at the time. Unspecified: the rule watched lines."""
+    exact_value: _builtins.str
+    """As in `AlertStatus`."""
     @_builtins.property
     def group(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """As in `AlertFiring`. The history stores no messages, so the template of a new pattern without a stack trace is read from a sample
@@ -1360,10 +1381,11 @@ class AlertEvent(_message.Message):
         lines_until_ms: _builtins.int = ...,
         rule_kind: Global___AlertKind.ValueType = ...,
         group_ids: _abc.Iterable[_builtins.str] | None = ...,
+        exact_value: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "value", b"value"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "group", b"group", "group_ids", b"group_ids", "id", b"id", "kind", b"kind", "lines_since_ms", b"lines_since_ms", "lines_until_ms", b"lines_until_ms", "message", b"message", "muted", b"muted", "owner", b"owner", "query", b"query", "rule", b"rule", "rule_kind", b"rule_kind", "samples", b"samples", "time_ms", b"time_ms", "topics", b"topics", "value", b"value", "window_ms", b"window_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "exact_value", b"exact_value", "group", b"group", "group_ids", b"group_ids", "id", b"id", "kind", b"kind", "lines_since_ms", b"lines_since_ms", "lines_until_ms", b"lines_until_ms", "message", b"message", "muted", b"muted", "owner", b"owner", "query", b"query", "rule", b"rule", "rule_kind", b"rule_kind", "samples", b"samples", "time_ms", b"time_ms", "topics", b"topics", "value", b"value", "window_ms", b"window_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__value: _TypeAlias = _typing.Literal["value"]  # noqa: Y015
     _WhichOneofArgType__value: _TypeAlias = _typing.Literal["_value", b"_value"]  # noqa: Y015

@@ -375,10 +375,13 @@ class TallyColumns(_message.Message):
     NEWEST_OFFSETS_FIELD_NUMBER: _builtins.int
     COUNTED_LATER_MS_FIELD_NUMBER: _builtins.int
     COUNTED_EARLIER_MS_FIELD_NUMBER: _builtins.int
+    HAS_OVERLAPS_FIELD_NUMBER: _builtins.int
     counted_later_ms: _builtins.int
     """No line of any tally counts longer after its timestamp, as a long span or a slow clock does."""
     counted_earlier_ms: _builtins.int
     """No line of any tally counts longer before its timestamp, as a fast clock does."""
+    has_overlaps: _builtins.bool
+    """True if an array has put some line into several tallies."""
     @_builtins.property
     def labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The labels of one tally after another, as `SearchCount.values`. All have equally many."""
@@ -419,10 +422,11 @@ class TallyColumns(_message.Message):
         newest_offsets: _abc.Iterable[_builtins.int] | None = ...,
         counted_later_ms: _builtins.int = ...,
         counted_earlier_ms: _builtins.int = ...,
+        has_overlaps: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counted_earlier_ms", b"counted_earlier_ms", "counted_later_ms", b"counted_later_ms", "counts", b"counts", "first_ms", b"first_ms", "labels", b"labels", "newest_counts", b"newest_counts", "newest_ms", b"newest_ms", "newest_offsets", b"newest_offsets", "partials", b"partials"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counted_earlier_ms", b"counted_earlier_ms", "counted_later_ms", b"counted_later_ms", "counts", b"counts", "first_ms", b"first_ms", "has_overlaps", b"has_overlaps", "labels", b"labels", "newest_counts", b"newest_counts", "newest_ms", b"newest_ms", "newest_offsets", b"newest_offsets", "partials", b"partials"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

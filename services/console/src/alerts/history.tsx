@@ -43,7 +43,7 @@ export function History({ name = "" }: { name?: string }) {
     { title: "Details", cell: (event) => <Details event={event} showsRule={!name} /> },
     {
       title: "Value",
-      cell: ({ value, ruleKind }) => measureText(value, ruleKind),
+      cell: ({ value, ruleKind, exactValue }) => measureText(value, ruleKind, exactValue),
       numeric: true,
       minor: true,
     },

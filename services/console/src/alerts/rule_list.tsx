@@ -24,7 +24,7 @@ export const RULE_COLUMNS: Column<StoredAlert>[] = [
   },
   {
     title: "Value",
-    cell: ({ rule, status }) => measureText(status?.value, rule?.kind),
+    cell: ({ rule, status }) => measureText(status?.value, rule?.kind, status?.exactValue),
     sortKey: ({ status }) => status?.value,
     numeric: true,
   },

@@ -2,21 +2,27 @@
 
 import { AlertKind, type AlertRule } from "@millstream/v1/alert_service_pb";
 import { oneLine } from "../text/escapes";
-import { counted, duration, listed, UNKNOWN } from "../text/numbers";
+import { allDigits, counted, duration, listed, UNKNOWN } from "../text/numbers";
 
-const PRECISE = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 15 });
+const EXACT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 17 });
 const UNIT_MS = { w: 6048e5, d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1 };
 const DURATION_PART = /(\d+(?:\.\d+)?) *(ms|min|[smhdw])/g;
 
-export function valueText(value: number | undefined): string {
+/** `exact` has the digits that the double may lack. A smaller value is rounded anyway. */
+export function valueText(value: number | undefined, exact = ""): string {
   if (value === undefined) return UNKNOWN;
-  return PRECISE.format(Math.abs(value) >= 1000 ? Math.round(value) : Number(value.toPrecision(4)));
+  if (Math.abs(value) >= 1e15) return exact ? allDigits(exact) : EXACT.format(value);
+  return EXACT.format(Math.abs(value) >= 1000 ? Math.round(value) : Number(value.toPrecision(4)));
 }
 
 const SEVERITIES = ["OK", "Warning", "Critical"];
 
 /** Returns the value of a rule with its unit. That of a rule on lines depends on its statistic. */
-export function measureText(value: number | undefined, kind: AlertKind | undefined): string {
+export function measureText(
+  value: number | undefined,
+  kind: AlertKind | undefined,
+  exact = "",
+): string {
   if (value === undefined) return UNKNOWN;
   switch (kind) {
     case AlertKind.LAG:
@@ -30,7 +36,7 @@ export function measureText(value: number | undefined, kind: AlertKind | undefin
     case AlertKind.HEALTH:
       return SEVERITIES[value] ?? UNKNOWN;
     default:
-      return valueText(value);
+      return valueText(value, exact);
   }
 }
 
@@ -59,7 +65,7 @@ export function conditionOf(rule: AlertRule): string {
   if (rule.kind === AlertKind.NEW_PATTERN) {
     return `A pattern that did not occur in the previous ${duration(rule.baselineMs)}`;
   }
-  const above = PRECISE.format(rule.above);
+  const above = rule.exactAbove ? allDigits(rule.exactAbove) : EXACT.format(rule.above);
   if (rule.statistic) return `${rule.statistic} above ${above} in ${window}`;
   return `More than ${above} ${rule.above === 1 ? "line" : "lines"} in ${window}`;
 }

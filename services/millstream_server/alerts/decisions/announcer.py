@@ -19,6 +19,7 @@ from copy import copy
 
 from msgspec.structs import replace
 
+from millstream_server.alerts.decisions.numbers import number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState, Status, TransitionEvent
 from millstream_server.alerts.decisions.wording import EXAMPLES_MAX, overflow_message, summary
@@ -233,4 +234,4 @@ def _notified_ms(alert: Alert) -> int:
 
 
 def _worst_first(alerts: Collection[Alert]) -> list[Alert]:
-    return sorted(alerts, key=lambda alert: (-(alert.value or 0), alert.labels))
+    return sorted(alerts, key=lambda alert: (number_of(alert).copy_negate(), alert.labels))

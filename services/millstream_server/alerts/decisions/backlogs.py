@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
+from millstream_server.alerts.decisions.numbers import number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.patterns.signatures import Signature
@@ -101,7 +102,7 @@ class BacklogReplay:
                 firing = current.get(key)
                 if firing is not None:
                     firing.until_ms = end_ms
-                    if (alert.value or 0) > (firing.alert.value or 0):
+                    if number_of(alert) > number_of(firing.alert):
                         firing.alert = self._as_late(alert, end_ms)
                 elif len(outcome.firings) < _FIRINGS_MAX:
                     current[key] = PastFiring(key, end_ms, end_ms, self._as_late(alert, end_ms))
@@ -131,7 +132,7 @@ class BacklogReplay:
             if is_known or self._is_live(firing, live):
                 continue
             worst = alerts.setdefault(firing.key, firing.alert)
-            if (firing.alert.value or 0) > (worst.value or 0):
+            if number_of(firing.alert) > number_of(worst):
                 alerts[firing.key] = firing.alert
         return alerts
 
@@ -159,6 +160,8 @@ class BacklogReplay:
             labels=alert.labels,
             count=alert.count,
             value=alert.value,
+            exact_value=alert.exact_value,
+            has_overlaps=alert.has_overlaps,
             samples=alert.samples,
             shifts=alert.shifts,
             exception=alert.exception,

@@ -47,6 +47,7 @@ class WindowVerdict(Struct):
     unknown: set[Key] = set()
     #: The value of the worst group.
     value: float | None = None
+    exact_value: str = ""
     #: True if the state must be stored even without a transition.
     has_changed: bool = False
     has_too_many_groups: bool = False
@@ -111,6 +112,8 @@ def alert_for(values: RuleValues, window: QueryWindow, key: Key, labels: tuple[s
         labels=labels,
         count=group.count,
         value=group.value,
+        exact_value=group.exact_value,
+        has_overlaps=window.has_overlaps,
         samples=tuple(values.newest_lines(window, key)),
         shifts=group.shifts,
     )
@@ -119,6 +122,8 @@ def alert_for(values: RuleValues, window: QueryWindow, key: Key, labels: tuple[s
 def update_value(rule: EvaluatedRule, alert: Alert, window: QueryWindow, key: Key) -> None:
     """Give an alert the count and the value that its group has in a window."""
     group = window.groups.get(key)
+    alert.exact_value = group.exact_value if group else ""
+    alert.has_overlaps |= window.has_overlaps
     if group is not None:
         alert.count = group.count
         alert.value = group.value

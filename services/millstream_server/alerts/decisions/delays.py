@@ -168,5 +168,6 @@ def _continuing(old: Alert, new: Alert) -> Alert:
         labels=old.labels,
         exception=old.exception or new.exception,
         ambiguous_columns=old.ambiguous_columns,
+        has_overlaps=old.has_overlaps or new.has_overlaps,
         shifts=new.shifts.joined(old.shifts).joined(backlog),
     )

@@ -123,6 +123,7 @@ class RuleMachine:
         self._delays = AlertDelays(state)
         #: The value of the worst group, and whether this machine has decided a window yet.
         self.value: float | None = None
+        self.exact_value = ""
         self.has_decided = False
         #: The reason why the newest window is incomplete.
         self.gap: WindowGap | None = None
@@ -166,7 +167,8 @@ class RuleMachine:
         self.announcer.readdress(rule)
         if rule.updated_ms != old.updated_ms:
             state.topics = {}
-        if is_adopted or rule.above != old.above or rule.standing_query(1) != old.standing_query(1):
+        has_new_query = rule.standing_query(1) != old.standing_query(1)
+        if is_adopted or rule.threshold != old.threshold or has_new_query:
             state.floor_ms = state.evaluated_ms
             state.pending = {}
             self._begin(state)
@@ -430,7 +432,7 @@ class RuleMachine:
         state.covered_ms = recent | fitting(recent, transitions.covered_ms)
         self.announcer.fire(transitions.fired, end_ms)
         self.announcer.catch_up(end_ms)
-        self.value = verdict.value
+        self.value, self.exact_value = verdict.value, verdict.exact_value
         self.has_changed |= transitions.has_changed
         self.has_changed |= self._delays.forget_interrupted(self.oldest_end_ms)
         if not state.has_matched and any(

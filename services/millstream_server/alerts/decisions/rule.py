@@ -1,11 +1,13 @@
 """A rule as the evaluator uses and stores it."""
 
+from decimal import Decimal
 from math import gcd
 
 from msgspec import Struct
 
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.alerts.decisions.numbers import Measured, exact_number
 from millstream_server.alerts.kinds import KINDS, LINE_KINDS, Kind, RuleSelection
 from millstream_server.search.language.parser import quote_positions
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
@@ -41,6 +43,18 @@ class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     findings: tuple[str, ...] = ()
     ignored_findings: tuple[str, ...] = ()
     names_positions: bool = False
+    exact_above: str = ""
+
+    @property
+    def threshold(self) -> Decimal:
+        """``above`` with all its digits."""
+        return exact_number(self.above, self.exact_above)
+
+    def is_exceeded_by(self, group: Measured) -> bool:
+        """Return True if a value is above the threshold. Only equal doubles need their digits."""
+        if group.value != self.above:
+            return group.value is not None and group.value > self.above
+        return exact_number(self.above, group.exact_value) > self.threshold
 
     @property
     def search_query(self) -> str:
@@ -103,6 +117,7 @@ def rule_of(record: AlertRuleRecord) -> EvaluatedRule:
         owner=principal_text(record.owner.user),
         query=rule.query,
         above=rule.above,
+        exact_above=rule.exact_above,
         statistic=rule.statistic,
         group_by=tuple(rule.group_by),
         baseline_ms=rule.baseline_ms,

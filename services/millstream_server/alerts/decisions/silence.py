@@ -117,6 +117,7 @@ class SilenceCondition(RuleCondition):
                     since_ms=end_ms,
                     labels=labels,
                     value=0,
+                    has_overlaps=window.has_overlaps,
                     samples=last.samples,
                     shifts=last.shifts,
                     last_line_ms=last.time_ms,

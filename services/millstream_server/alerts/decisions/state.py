@@ -35,6 +35,10 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     ambiguous_columns: tuple[int, ...] = ()
     count: int = 0
     value: float | None = None
+    #: As in ``WindowGroup``.
+    exact_value: str = ""
+    #: As in ``QueryWindow``. The alert's query must then pair the fields of one element.
+    has_overlaps: bool = False
     samples: tuple[LineRef, ...] = ()
     #: For all lines that have counted since the alert began.
     shifts: TimeShifts = NO_SHIFTS

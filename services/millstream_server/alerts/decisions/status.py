@@ -6,6 +6,7 @@ from heapq import nlargest
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_server.alerts.decisions.line_period import line_period
 from millstream_server.alerts.decisions.machine import RuleMachine
+from millstream_server.alerts.decisions.numbers import number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import query_of, shown_group
@@ -33,6 +34,7 @@ def firing_of(machine: RuleMachine, alert: Alert) -> pb.AlertFiring:
     return pb.AlertFiring(
         group=shown_group(rule, alert) if signature is None else {"pattern": signature.text},
         value=alert.value or 0,
+        exact_value=alert.exact_value,
         since_ms=alert.since_ms,
         query=narrowed_query(rule, alert, machine.signatures),
         lines_since_ms=period.since_ms,
@@ -52,6 +54,7 @@ def status_of(
     status = pb.AlertStatus(
         state=pb.ALERT_STATE_UNKNOWN,
         value=machine.value if machine.gap is None else None,
+        exact_value=machine.exact_value if machine.gap is None else "",
         evaluated_ms=state.evaluated_ms if machine.has_decided else 0,
         error=machine.gap.message if machine.gap else "",
         warnings=warnings,
@@ -80,5 +83,5 @@ def status_of(
 
 
 def _worst(machine: RuleMachine, alerts: Iterable[Alert], count_max: int) -> list[pb.AlertFiring]:
-    worst = nlargest(count_max, alerts, key=lambda alert: alert.value or 0)
+    worst = nlargest(count_max, alerts, key=number_of)
     return [firing_of(machine, alert) for alert in worst]

@@ -15,6 +15,7 @@ from millstream_server.alerts.decisions.condition import (
     awaits_lines,
     update_value,
 )
+from millstream_server.alerts.decisions.numbers import highest
 from millstream_server.alerts.decisions.periods import HeldPeriod, PendingPeriods
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.search.standing.windows.model import Key, QueryWindow
@@ -35,8 +36,9 @@ class ThresholdCondition(RuleCondition):
     ) -> WindowVerdict:
         """Fire the groups above the threshold, and resolve the others in a complete window."""
         state = self._state
-        numbers = (group.value for group in window.groups.values() if group.value is not None)
-        verdict = WindowVerdict(value=max(numbers, default=None if state.rule.statistic else 0))
+        verdict = WindowVerdict(value=None if state.rule.statistic else 0)
+        if worst := highest([each for each in window.groups.values() if each.value is not None]):
+            verdict.value, verdict.exact_value = worst.value, worst.exact_value
         windows = (*earlier, window)
         exceeded: dict[Key, list[QueryWindow]] = {}
         for judged in windows:
@@ -140,7 +142,7 @@ class ThresholdCondition(RuleCondition):
     def _is_above(self, window: QueryWindow, key: Key) -> bool:
         """Return True if a group exceeds the threshold, and no alert has covered the window."""
         group = window.groups[key]
-        if group.value is None or group.value <= self._state.rule.above:
+        if not self._state.rule.is_exceeded_by(group):
             return False
         return window.end_ms > self._state.covered_until_ms(key, group.labels)
 

@@ -1,7 +1,9 @@
 """Describes an alert for people. Of a line, the texts include at most the code of its exception."""
 
 from collections.abc import Sequence
+from decimal import Decimal
 
+from millstream_server.alerts.decisions.numbers import number_of, plain
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.logs.fields.line_field import LineField
@@ -11,9 +13,11 @@ from millstream_server.runtime.text.time_formats import (
     format_rough_duration,
     format_timestamp,
 )
+from millstream_server.search.statistics.names import parse_statistic
 from millstream_server.search.terms.groups import condition_for
+from millstream_server.search.terms.paired import paired_condition
 from millstream_server.search.terms.templates import template_condition
-from millstream_server.search.terms.values import exact
+from millstream_server.search.terms.values import abbreviated, exact
 
 EXAMPLES_MAX = 5
 
@@ -53,8 +57,8 @@ def _transition(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
         return "The pattern is no longer new" if alert.count else f"The pattern has {lines}"
     if alert.value is None:
         return f"{rule.statistic} has no value in {window}"
-    value = f"{rule.statistic} is {_number(alert.value)} in {window}" if rule.statistic else lines
-    return f"{value}, {'above' if is_firing else 'no longer above'} {_number(rule.above)}"
+    value = f"{rule.statistic} is {_value(rule, alert)} in {window}" if rule.statistic else lines
+    return f"{value}, {'above' if is_firing else 'no longer above'} {plain(rule.threshold, ',')}"
 
 
 def clock_error(lag_ms: int) -> str:
@@ -94,14 +98,22 @@ def query_of(rule: EvaluatedRule, alert: Alert) -> str:
     """Return the query for the lines of an alert's group."""
     if alert.exception:
         return rule.narrowed(template_condition(alert.exception, is_exact=False))
-    terms = (
+    terms = [
         condition_for(LineField(name), exact(label), is_ambiguous=True)
         if column in alert.ambiguous_columns
         else condition_for(LineField(name), label)
         for column, (name, label) in enumerate(zip(rule.group_by, alert.labels, strict=False))
-    )
-    return rule.narrowed(" ".join(terms))
+    ]
+    if not alert.has_overlaps:
+        return rule.narrowed(" ".join(terms))
+    labels = ["" if label == abbreviated("") else label for label in alert.labels]
+    measured = [parse_statistic(rule.statistic).field] if rule.statistic else []
+    return rule.narrowed(paired_condition(rule.group_by, terms, labels, measured))
 
 
-def _number(value: float) -> str:
-    return f"{value:,.0f}" if abs(value) >= 100_000 else f"{value:,.6g}"
+def _value(rule: EvaluatedRule, alert: Alert) -> str:
+    """Round a value, unless that would move it to the other side of the threshold."""
+    number = number_of(alert)
+    rounded = f"{number:,.0f}" if abs(number) >= 100_000 else f"{float(number):,.6g}"
+    is_above = Decimal(rounded.replace(",", "")) > rule.threshold
+    return rounded if is_above == (number > rule.threshold) else plain(number, ",")

@@ -13,6 +13,7 @@ from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.flapping import FlapDetector
 from millstream_server.alerts.decisions.line_period import line_period
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
+from millstream_server.alerts.decisions.numbers import exact_number, number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
 from millstream_server.runtime.rpc.callers import Caller
@@ -217,10 +218,9 @@ class _BacktestReport:
                     firing.since_ms = now_ms
             period = line_period(machine.state.rule, alert, now_ms, is_open=False)
             firing.lines_since_ms, firing.lines_until_ms = period
-            if alert.value is not None and alert.value > firing.value:
-                firing.value = alert.value
+            if alert.value is not None and number_of(alert) > number_of(firing):
+                firing.value, firing.exact_value = alert.value, alert.exact_value
         value = machine.value if machine.state.rule.kind == "threshold" else None
-        if value is not None and (
-            not response.HasField("peak_value") or value > response.peak_value
-        ):
-            response.peak_value = value
+        peak = exact_number(response.peak_value, response.exact_peak_value)
+        if value is not None and (not response.HasField("peak_value") or number_of(machine) > peak):
+            response.peak_value, response.exact_peak_value = value, machine.exact_value

@@ -211,9 +211,8 @@ class RuleRunner:
             self._queries.prefer(state.rule.rule_id)
 
     def _is_above(self, series: StandingSeries, now_ms: int) -> bool:
-        threshold = self.machine.state.rule.above
         groups = series.window(now_ms - now_ms % self.machine.step_ms).groups.values()
-        return any(group.value is not None and group.value > threshold for group in groups)
+        return any(map(self.machine.state.rule.is_exceeded_by, groups))
 
     def _is_loading(self) -> bool:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"

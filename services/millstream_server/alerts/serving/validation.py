@@ -12,7 +12,12 @@ from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_metadata.catalog import check_rule_allowed
-from millstream_metadata.metadata_version import check_alert_options_allowed
+from millstream_metadata.metadata_version import (
+    SCHEMAS_VERSION,
+    check_alert_options_allowed,
+    check_allowed,
+)
+from millstream_server.alerts.decisions.numbers import exact_number, plain
 from millstream_server.alerts.kinds import KINDS, watches_lines
 from millstream_server.catalog.limits import ITEM_BYTES_MAX
 from millstream_server.catalog.names import check_name, check_title, check_topics, invalid
@@ -20,6 +25,7 @@ from millstream_server.cluster.health_rules import GROUP_FINDINGS, FindingCode
 from millstream_server.search.gather.request import check_query, starting_position
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.older_versions.positions_0_6 import check_positions
+from millstream_server.search.terms.values import exact_number_in
 
 DAY_MS = 86_400_000
 _WINDOW_MS = 300_000
@@ -90,6 +96,10 @@ def check_supported(rule: pb.AlertRule, metadata_version: int) -> None:
     check_rule_allowed(rule.kind, metadata_version)
     check_derived_fields(metadata_version, rule.query, rule.group_by, [rule.statistic])
     check_positions(metadata_version, rule.query)
+    if rule.exact_above:
+        check_allowed(
+            "thresholds with more digits than a double", SCHEMAS_VERSION, metadata_version
+        )
     if rule.for_ms or rule.keep_firing_ms or rule.remind_ms:
         check_alert_options_allowed("the options for, keep-firing and remind", metadata_version)
 
@@ -159,6 +169,8 @@ def _settle_condition(rule: pb.AlertRule) -> None:
         raise invalid("a rule for silence or new patterns cannot have a threshold or a statistic")
     if not math.isfinite(rule.above):
         raise invalid("the threshold must be a finite number")
+    if rule.exact_above:
+        _settle_exact_threshold(rule)
     if rule.kind == pb.ALERT_KIND_BACKLOG and (rule.above < 0 or not rule.above.is_integer()):
         raise invalid("the threshold of a backlog is a number of records, such as 0 or 1000")
     statistic = rule.statistic.strip()
@@ -170,6 +182,14 @@ def _settle_condition(rule: pb.AlertRule) -> None:
             raise invalid(f"statistic: {error}") from None
     elif rule.above < 0:
         raise invalid("a count is always above a negative threshold; use 0 to fire on any line")
+
+
+def _settle_exact_threshold(rule: pb.AlertRule) -> None:
+    """Give equal thresholds the same spelling, so that applying a rule again changes nothing."""
+    number = exact_number_in(rule.exact_above)
+    if number is None or float(number) != rule.above:
+        raise invalid("exact_above must be empty, or a decimal whose nearest double is `above`")
+    rule.exact_above = "" if number == exact_number(rule.above, "") else plain(number)
 
 
 def _settle_periods(rule: pb.AlertRule) -> None:

@@ -58,6 +58,8 @@ class _HistoryLine(msgspec.Struct, kw_only=True):
     group_ids: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     #: Only for a new pattern with a stack trace, whose id is in ``group``.
     exception: str | msgspec.UnsetType = msgspec.UNSET
+    #: Only if ``value`` may lack some digits.
+    exact_value: str | msgspec.UnsetType = msgspec.UNSET
 
 
 def history_line(event: TransitionEvent) -> bytes:
@@ -87,6 +89,7 @@ def history_line(event: TransitionEvent) -> bytes:
         lines_since_ms=period.since_ms,
         lines_until_ms=period.until_ms,
         exception=alert.exception or msgspec.UNSET,
+        exact_value=alert.exact_value or msgspec.UNSET,
     )
     if not rule.reads_lines:
         line.kind = rule.kind
@@ -105,6 +108,7 @@ def event_in(data: bytes) -> pb.AlertEvent:
         time_ms=line.time_ms,
         group={"pattern": line.exception} if line.exception else line.group,
         value=line.value,
+        exact_value=line.exact_value or "",
         message=line.message,
         muted=line.muted,
         samples=[pb.AlertSample(**msgspec.structs.asdict(sample)) for sample in line.samples],

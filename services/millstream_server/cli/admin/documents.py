@@ -3,17 +3,20 @@
 import base64
 import dataclasses
 from collections.abc import Mapping
+from decimal import Decimal
 from enum import Enum
 from typing import Any
 
 
 def document(value: Any) -> Any:
     """Convert a value to numbers, text, lists and dictionaries, with names in camelCase, bytes in
-    base64, and enum values by name."""
+    base64, decimals as text, and enum values by name."""
     if isinstance(value, Enum):
         return value.name
     if value is None or isinstance(value, (bool, int, float, str)):
         return value
+    if isinstance(value, Decimal):
+        return format(value, "f")
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if dataclasses.is_dataclass(value):

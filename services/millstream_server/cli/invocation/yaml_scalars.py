@@ -6,6 +6,7 @@ false and ``2026-01-05`` is a date. Here, a value has one of the types that its 
 
 import re
 from collections.abc import Collection, Iterator
+from decimal import Decimal
 from enum import Enum, auto
 from typing import Annotated, Any
 
@@ -18,6 +19,7 @@ from millstream._text.slips import escape_slip, pasted_value_slip, query_hint
 _TAG = "tag:yaml.org,2002:"
 _LEADING_ZERO = re.compile(r"[-+]?0[0-9][0-9_]*")
 _EXPONENT = re.compile(r"[-+]?[0-9]+(?:\.[0-9]*)?[eE][-+]?[0-9]+")
+_FRACTION = re.compile(r"[-+]?[0-9]*(?:\.[0-9]+|[0-9]\.?(?=[eE]))(?:[eE][-+]?[0-9]{1,3})?")
 # A float holds every whole number up to this.
 _EXACT_MAX = 2**53
 _WORDS = re.compile(r"[\w.,'-]+(?: [\w.,'-]+)+")
@@ -66,6 +68,12 @@ def scalar_value(node: yaml.ScalarNode, types: Collection[Any], use: ScalarUse |
         )
     if _LEADING_ZERO.fullmatch(text):
         return text if is_text else int(text.replace("_", ""))
+    if (
+        Decimal in types
+        and _FRACTION.fullmatch(text)
+        and Decimal(text) != Decimal(repr(float(text)))
+    ):
+        return Decimal(text)
     if _EXPONENT.fullmatch(text) and not is_text:
         number = float(text)
         is_whole = number.is_integer() and abs(number) <= _EXACT_MAX

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Collection
-from decimal import Context, Decimal
+from decimal import ROUND_05UP, Context, Decimal
 
 from msgspec import Struct
 
@@ -19,6 +19,7 @@ from millstream_server.search.terms.values import EXACT_MARK, exact_number_in
 EXACT = Context(prec=800)
 #: A double holds every integer of a smaller magnitude.
 LARGE = 1 << 53
+_DOUBLE_DIGITS = 15
 _EXAMPLE_LENGTH_MAX = 40
 _BASE_BYTES = 600
 _ENTRY_BYTES = 70
@@ -129,6 +130,17 @@ class FieldValues(Struct, array_like=True, gc=False):
         assert self.distribution is not None
         number, error = self.distribution.at_rank(rank)
         return max(float(self.low), min(number, float(self.high))), error
+
+    def long_average(self) -> str:
+        """Return the average if its sum has more digits than a double, and else an empty text.
+        This way of rounding never makes it equal to a number with fewer digits."""
+        assert self.total is not None
+        total = EXACT.normalize(self.total)
+        digits = len(total.as_tuple().digits)
+        if digits <= _DOUBLE_DIGITS:
+            return ""
+        context = Context(prec=digits + len(str(self.used)), rounding=ROUND_05UP)
+        return format(context.divide(total, self.used), "f")
 
     def result(self, statistic: Statistic) -> SearchStatistic:
         """Return a statistic as the API reports it."""

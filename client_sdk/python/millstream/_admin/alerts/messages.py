@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import fields
+from decimal import Decimal
 from typing import Any, TypeVar
 
 from millstream._admin.alerts.types import (
@@ -43,7 +44,10 @@ def rule_message(rule: AlertRule) -> pb.AlertRule:
     if 0 in (rule.window_ms, rule.baseline_ms):
         raise InvalidRequestError(f"rule {rule.name}: a window or a baseline cannot be zero")
     values = {field.name: getattr(rule, field.name) for field in fields(rule)}
-    return build(pb.AlertRule, **{**values, "kind": kind})
+    message = build(pb.AlertRule, **{**values, "kind": kind})
+    if isinstance(rule.above, int | Decimal) and rule.above != Decimal(repr(message.above)):
+        message.exact_above = str(rule.above)
+    return message
 
 
 def destination_message(destination: AlertDestination) -> pb.AlertDestination:
@@ -100,6 +104,7 @@ def info_of(alert: pb.Alert) -> AlertInfo:
         pending=tuple(map(_firing_of, status.pending)),
         pending_total=status.pending_total,
         revision=alert.revision,
+        exact_value=_decimal(status.exact_value),
     )
 
 
@@ -114,6 +119,7 @@ def backtest_of(response: pb.TestAlertRuleResponse) -> AlertBacktest:
         response.peak_value if response.HasField("peak_value") else None,
         tuple(response.warnings),
         _suggestion_of(response.suggestion) if response.HasField("suggestion") else None,
+        _decimal(response.exact_peak_value),
     )
 
 
@@ -132,6 +138,7 @@ def event_of(event: pb.AlertEvent) -> AlertEvent:
         event.query,
         tuple(AlertSample(line.topic, line.partition, line.offset) for line in event.samples),
         _name(pb.AlertKind, event.rule_kind or pb.ALERT_KIND_THRESHOLD),
+        _decimal(event.exact_value),
     )
 
 
@@ -141,7 +148,7 @@ def _rule_of(rule: pb.AlertRule) -> AlertRule:
         rule.topics,
         rule.query,
         kind=_name(pb.AlertKind, rule.kind),
-        above=rule.above if rule.kind in _KINDS_WITH_THRESHOLD else None,
+        above=_threshold_of(rule) if rule.kind in _KINDS_WITH_THRESHOLD else None,
         window_ms=rule.window_ms,
         statistic=rule.statistic,
         group_by=rule.group_by,
@@ -161,7 +168,25 @@ def _rule_of(rule: pb.AlertRule) -> AlertRule:
 def _firing_of(firing: pb.AlertFiring) -> AlertFiring:
     group = dict(sorted(firing.group.items()))
     until_ms = firing.until_ms or None
-    return AlertFiring(group, firing.value, firing.since_ms, until_ms, firing.query, firing.message)
+    return AlertFiring(
+        group,
+        firing.value,
+        firing.since_ms,
+        until_ms,
+        firing.query,
+        firing.message,
+        _decimal(firing.exact_value),
+    )
+
+
+def _threshold_of(rule: pb.AlertRule) -> float | Decimal:
+    if not rule.exact_above:
+        return rule.above
+    return Decimal(rule.exact_above) if "." in rule.exact_above else int(rule.exact_above)
+
+
+def _decimal(digits: str) -> Decimal | None:
+    return Decimal(digits) if digits else None
 
 
 def _suggestion_of(suggestion: pb.AlertSuggestion) -> AlertSuggestion:

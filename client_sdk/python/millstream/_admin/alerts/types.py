@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, InitVar, dataclass, field
+from decimal import Decimal
 
 from millstream._client.moments import Time, time_text
 from millstream._search.extractions import Extractions, extracting_query
@@ -30,6 +31,8 @@ class AlertRule:
     The kind "health" fires for the warnings and critical findings of ``describe_health``: those
     with a code in ``findings``, or else all except ``ignored_findings``.
 
+    An int or a Decimal as ``above`` keeps all its digits.
+
     With ``group_by``, each combination of the fields' values fires separately. ``baseline_ms`` is
     how far the rule looks back for known patterns (by default a day), or for the groups that a new
     silence rule expects (by default five minutes). ``destinations`` has names.
@@ -47,7 +50,7 @@ class AlertRule:
     query: str = ""
     _: KW_ONLY
     kind: str = "threshold"
-    above: float | None = None
+    above: float | Decimal | None = None
     window_ms: int = 300_000
     statistic: str = ""
     group_by: Sequence[str] = ()
@@ -114,6 +117,7 @@ class AlertFiring:
     until_ms: int | None
     query: str
     message: str = ""
+    exact_value: Decimal | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +126,7 @@ class AlertInfo:
 
     ``error`` explains the last two. ``firing`` may list fewer groups than ``firing_total``.
     ``pending`` has the groups whose condition holds, but not yet for the rule's ``for_ms``.
+    ``exact_value`` is set, here and in the other results, if ``value`` may lack some digits.
     """
 
     name: str
@@ -145,6 +150,7 @@ class AlertInfo:
     pending_total: int = 0
     # Pass it to `apply_alerts` or `delete_alert` to detect a concurrent change.
     revision: int = field(default=0, compare=False)
+    exact_value: Decimal | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +190,7 @@ class AlertBacktest:
     peak_value: float | None
     warnings: tuple[str, ...]
     suggestion: AlertSuggestion | None = None
+    exact_peak_value: Decimal | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +219,7 @@ class AlertEvent:
     query: str
     samples: tuple[AlertSample, ...]
     rule_kind: str = "threshold"
+    exact_value: Decimal | None = None
 
 
 @dataclass(frozen=True, slots=True)

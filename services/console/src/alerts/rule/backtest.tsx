@@ -107,7 +107,7 @@ function Result({ rule, result, onApply }: ResultProps) {
           from {period(Number(result.sinceMs), Number(result.untilMs))}.
           {rule.kind === AlertKind.THRESHOLD &&
             peakValue !== undefined &&
-            ` The highest value was ${valueText(peakValue)}.`}
+            ` The highest value was ${valueText(peakValue, result.exactPeakValue)}.`}
         </p>
         {firings.length > 0 && (
           <Firings rule={rule} firings={firings} total={firingsTotal} view="test" />

@@ -58,7 +58,7 @@ export function Firings({ rule, firings, total, view }: Props) {
     },
     {
       title: isTest ? "Peak" : "Value",
-      cell: ({ value }) => measureText(value, rule.kind),
+      cell: ({ value, exactValue }) => measureText(value, rule.kind, exactValue),
       numeric: true,
     },
   ];

@@ -40,7 +40,7 @@ export function draftOf(rule: AlertRule) {
     groupIds: rule.groupIds.join(", "),
     findings: rule.findings.join(", "),
     ignoredFindings: rule.ignoredFindings.join(", "),
-    above: String(rule.above),
+    above: rule.exactAbove || String(rule.above),
     window: durationInput(rule.windowMs),
     statistic: rule.statistic,
     groupBy: rule.groupBy.join(", "),
@@ -86,6 +86,8 @@ export function ruleOf(form: FormData): AlertRule {
     ignoredFindings: list("ignoredFindings"),
     windowMs: form.has("window") ? parseDuration(text("window"), windowLabel(kind)) : 0n,
     above: Number(text("above")),
+    // A double holds 15 digits. A number field also accepts ".5", but the broker does not.
+    exactAbove: text("above").length > 15 ? text("above").replace(/(?<=^-?)\./, "0.") : "",
     statistic: text("statistic"),
     groupBy: list("groupBy"),
     baselineMs: text("baseline") ? parseDuration(text("baseline"), "Baseline") : 0n,

@@ -146,7 +146,7 @@ function Definition({ alert, edit }: { alert: StoredAlert; edit: (rule: AlertRul
     Query: rule.query && <code>{escaped(rule.query)}</code>,
     "Last value":
       status?.value !== undefined &&
-      `${measureText(status.value, rule.kind)} at ${dateTime(status.evaluatedMs)}`,
+      `${measureText(status.value, rule.kind, status.exactValue)} at ${dateTime(status.evaluatedMs)}`,
     Destinations: rule.destinations.join(", ") || "None, so the rule sends no notifications",
     Description: escaped(rule.description),
     Labels: groupText(rule.labels),

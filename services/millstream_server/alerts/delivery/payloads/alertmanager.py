@@ -15,7 +15,7 @@ from millstream_server.alerts.delivery.payloads.notification import (
     HttpPost,
     Notification,
 )
-from millstream_server.alerts.delivery.payloads.text import details, excerpt, iso_time
+from millstream_server.alerts.delivery.payloads.text import details, double_text, excerpt, iso_time
 
 #: Alertmanager resolves an alert that was not refreshed for this long. Prometheus uses minutes,
 #: with which an outage of the cluster would look like the end of every incident.
@@ -54,7 +54,7 @@ def _alert(notification: Notification, now_ms: int) -> dict[str, object]:
         "notification_id": notification.id,
     }
     if notification.value is not None:
-        annotations["value"] = f"{notification.value:.15g}"
+        annotations["value"] = notification.exact_value or double_text(notification.value)
     alert: dict[str, object] = {
         "labels": _labels(notification),
         "annotations": annotations,

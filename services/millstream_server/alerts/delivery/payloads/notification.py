@@ -92,6 +92,9 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True):
     count: int = 0
     value: float | None = None
     threshold: float | None = None
+    #: The same in plain decimal notation, if the doubles may lack some of their digits.
+    exact_value: str = ""
+    exact_threshold: str = ""
     samples: tuple[NotificationSample, ...] = ()
     #: For a new pattern: a line for each other error of its requests.
     consequences: tuple[NotificationSample, ...] = ()

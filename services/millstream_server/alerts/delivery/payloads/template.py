@@ -120,7 +120,7 @@ def _as_text(value: object) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, float):
-        return f"{value:.15g}"
+        return text.double_text(value)
     return "" if value is None else msgspec.json.encode(value).decode()
 
 

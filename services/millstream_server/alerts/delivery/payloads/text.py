@@ -151,3 +151,8 @@ def iso_time(time_ms: int) -> str:
     time_ms = min(max(time_ms, 0), _YEAR_10000_MS - 1)  # a record can have any timestamp
     time = datetime.fromtimestamp(time_ms // 1000, UTC)
     return f"{time:%Y-%m-%dT%H:%M:%S}.{time_ms % 1000:03}Z"
+
+
+def double_text(number: float) -> str:
+    """Return 15 digits of a number, or more if it has more before its point."""
+    return f"{number:.0f}" if 1e15 <= abs(number) < 1e16 else f"{number:.15g}"

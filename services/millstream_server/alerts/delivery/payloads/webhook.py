@@ -47,14 +47,18 @@ def values(notification: Notification) -> dict[str, object]:
         "patterns": [shortened(pattern, _LENGTH_MAX) for pattern in notification.patterns],
         "summary": shortened(notification.summary, _LENGTH_MAX),
         "count": notification.count,
-        "value": notification.value,
-        "threshold": notification.threshold,
+        "value": _number(notification.value, notification.exact_value),
+        "threshold": _number(notification.threshold, notification.exact_threshold),
         "started": iso_time(notification.started_ms),
         "time": iso_time(notification.at_ms),
         "samples": list(map(_line, notification.samples[:SAMPLES_MAX])),
         "consequences": list(map(_line, notification.consequences)),
         "link": notification.link,
     }
+
+
+def _number(rounded: float | None, digits: str) -> object:
+    return msgspec.Raw(digits) if digits else rounded
 
 
 def _line(sample: NotificationSample) -> dict[str, object]:

@@ -1,6 +1,7 @@
 """The options that define a rule."""
 
 from collections.abc import Sequence
+from decimal import Decimal
 from enum import StrEnum
 from typing import Annotated, Any
 
@@ -20,6 +21,14 @@ NO_CONDITION = (
 )
 
 
+def _decimal(text: str) -> Decimal:
+    try:
+        float(text)  # Unlike Decimal, this rejects sNaN.
+        return Decimal(text)
+    except (ValueError, ArithmeticError):
+        raise typer.BadParameter(f"{text!r} is not a number") from None
+
+
 class Watched(StrEnum):
     """The kinds of rule that need no limit."""
 
@@ -32,9 +41,12 @@ Name = Annotated[
     str, typer.Argument(metavar="NAME", help="The name of the rule.", autocompletion=complete_alert)
 ]
 Above = Annotated[
-    float | None,
+    Decimal | None,
     typer.Option(
-        "--above", metavar="N", help="Fire if the number of lines, or the statistic, exceeds N."
+        "--above",
+        metavar="N",
+        parser=_decimal,
+        help="Fire if the number of lines, or the statistic, exceeds N.",
     ),
 ]
 Silence = Annotated[bool, typer.Option("--silence", help="Fire if no line matches.")]
@@ -168,7 +180,7 @@ Remind = Annotated[
 ]
 
 
-def kinds_of(above: float | None, silence: bool, new_pattern: bool) -> list[str]:
+def kinds_of(above: float | Decimal | None, silence: bool, new_pattern: bool) -> list[str]:
     """Return the kinds of rule that the options ask for."""
     chosen = {"threshold": above is not None, "silence": silence, "new_pattern": new_pattern}
     return [kind for kind, is_chosen in chosen.items() if is_chosen]

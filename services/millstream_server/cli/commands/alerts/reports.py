@@ -2,6 +2,7 @@
 
 import textwrap
 from collections.abc import Mapping, Sequence
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.alerts.delivery.payloads.text import forget_hint
@@ -118,7 +119,8 @@ def show_backtest(output: Output, result: "AlertBacktest") -> None:
         period = f"{describe_time(result.since_ms)} and {describe_time(result.until_ms)}"
         output.line(wrapped_for(output.stdout, f"The rule would {outcome} between {period}."))
         if result.peak_value is not None:
-            output.line(f"The highest value was {_number(result.peak_value)}.")
+            peak = _number(result.exact_peak_value or result.peak_value)
+            output.line(f"The highest value was {peak}.")
     columns = [Column("for", "for"), Column("peak", "value", right=True)]
     tables = [_firings(result.firings, result.firings_total, columns)] if result.firings else []
     output.show(document(result), *tables)
@@ -141,7 +143,7 @@ def show_events(output: Output, events: Sequence["AlertEvent"]) -> None:
             "rule": event.rule,
             "event": _outcome(event),
             "group": _pairs(event.group),
-            "value": _measure(event.value, event.rule_kind),
+            "value": _measure(event.exact_value or event.value, event.rule_kind),
             "message": event.message,
             "samples": [f"{line.topic}:{line.partition}@{line.offset}" for line in event.samples],
             "id": event.id,
@@ -221,7 +223,7 @@ def _facts(alert: "AlertInfo") -> dict[str, str]:
         "source": alert.source,
         "state": _state(alert),
         "since": _time(alert.since_ms),
-        "value": _measure(alert.value, rule.kind),
+        "value": _measure(alert.exact_value or alert.value, rule.kind),
         "evaluated": _time(alert.evaluated_ms),
         "muted until": _time(alert.muted_until_ms),
         "mute reason": alert.mute_reason,
@@ -239,7 +241,7 @@ def _state(alert: "AlertInfo") -> str:
 
 def _subject(rule: "AlertRule") -> str:
     window = format_duration(rule.window_ms)
-    above = repr(rule.above or 0).removesuffix(".0")
+    above = str(rule.above or 0).removesuffix(".0")
     subjects = {
         "threshold": f"{rule.statistic or 'count'} > {above} in {window}",
         "silence": f"no line in {window}",
@@ -274,7 +276,7 @@ def _firings(
             "for": format_duration(firing.until_ms - firing.since_ms)
             if firing.until_ms
             else "ongoing",
-            "value": _measure(firing.value, kind),
+            "value": _measure(firing.exact_value or firing.value, kind),
             "group": _pairs(firing.group),
             "query": firing.query,
             "message": firing.message,
@@ -300,7 +302,7 @@ def _time(time_ms: int | None) -> str:
     return describe_time(time_ms) if time_ms else ""
 
 
-def _measure(value: float | None, kind: str) -> str:
+def _measure(value: float | Decimal | None, kind: str) -> str:
     """Return a value with its unit. That of a rule on lines depends on its statistic."""
     if value is None:
         return ""
@@ -311,8 +313,12 @@ def _measure(value: float | None, kind: str) -> str:
     return counted(int(value), _UNITS[kind]) if kind in _UNITS else _number(value)
 
 
-def _number(value: float | None) -> str:
+def _number(value: float | Decimal | None) -> str:
     if value is None:
         return ""
     # Six digits would lose the cents of a larger amount.
-    return f"{value:.2f}".rstrip("0").rstrip(".") if abs(value) >= 10_000 else f"{value:g}"
+    return (
+        f"{value:.2f}".rstrip("0").rstrip(".")
+        if abs(float(value)) >= 10_000
+        else f"{float(value):g}"
+    )

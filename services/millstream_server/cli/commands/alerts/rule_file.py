@@ -1,6 +1,7 @@
 """The file of ``millstream alert apply`` and ``millstream alert export``."""
 
 import os
+from decimal import Decimal
 from pathlib import Path
 from typing import Any, Self
 
@@ -89,7 +90,7 @@ class DeclaredRule(YamlMapping, frozen=True):
     topics: _Names = ()
     query: Query = ""
     stats: str = ""
-    above: int | float | None = None
+    above: int | float | Decimal | None = None
     silence: bool = False
     new_pattern: bool = False
     lag: str | None = None
@@ -114,8 +115,8 @@ class DeclaredRule(YamlMapping, frozen=True):
     @classmethod
     def of(cls, rule: AlertRule) -> Self:
         """Return the declaration that resolves to a rule."""
-        is_whole = rule.above is not None and float(rule.above).is_integer()
-        above = int(rule.above or 0) if is_whole else rule.above
+        number = Decimal(str(rule.above or 0))
+        above = int(number) if number == int(number) else rule.above
         window = exact_duration(rule.window_ms)
         watched = rule.kind.replace("_", "-")
         return cls(

@@ -224,6 +224,7 @@ class _JointBlock:
             )
         for own in divided.values():
             add_shifts(own, shifts_of(columns))
+            own.has_overlaps = columns.has_overlaps
         return divided
 
     def _context(self, topic: str) -> ScanContext:

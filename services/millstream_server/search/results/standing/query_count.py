@@ -303,6 +303,8 @@ class QueryCount:
         """Add a tally for each group of the lines that were counted one by one."""
         if counter.rejection:
             self.result.loss = counter.rejection
+        if counter.overlaps:
+            self.result.columns.has_overlaps = True
         for warning in sorted(counter.warnings):
             self._warn(warning)
         for group, count in counter.counts.items():

@@ -52,6 +52,8 @@ class QueryReader:
         # The scans' warnings, each with the time until which it concerns lines.
         self._warnings: dict[str, int] = {}
         self.unreadable = UnreadableBuckets()
+        #: True once an array has put some line into several groups.
+        self.has_overlaps = False
         #: False once the reader has been replaced or removed.
         self.is_active = True
         #: The query is scanned on its own until this time.
@@ -99,6 +101,7 @@ class QueryReader:
         by_signature = self._query.by_signature
         index = self.coverage.cursors[partition].index
         shifts = shifts_of(columns)
+        self.has_overlaps |= columns.has_overlaps
         # A slice copies a repeated field several times as fast as an iteration.
         samples = packed(columns.newest_ms[:], index, columns.newest_offsets[:])
         tallies = zip(

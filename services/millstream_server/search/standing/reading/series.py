@@ -124,4 +124,4 @@ class StandingSeries:
         gaps: dict[str, WindowGap] = {}
         for gap in chain(self.problems, reader.coverage.gaps(start_ms, end_ms), [_CUT] * is_cut):
             gaps.setdefault(gap.kind, gap)
-        return QueryWindow(start_ms, end_ms, groups, tuple(gaps.values()))
+        return QueryWindow(start_ms, end_ms, groups, tuple(gaps.values()), reader.has_overlaps)

@@ -112,11 +112,17 @@ class TimeBuckets:
 
     def _group(self, tally: GroupTally) -> WindowGroup:
         value: float | None = tally.count
+        digits = ""
         if self._plan is not None and tally.partial is not None:
             [result] = self._plan.results(tally.partial)
             value = result.value if result.HasField("value") else None
+            digits = result.large_integer or result.exact_decimal
+            if self._plan.statistics[0].function == "avg":
+                digits = tally.partial.inputs[0].long_average()
         last_ms = unpacked(tally.newest[-1]).time_ms
-        return WindowGroup(tally.labels, tally.count, value, tally.first_ms, last_ms, tally.shifts)
+        return WindowGroup(
+            tally.labels, tally.count, value, tally.first_ms, last_ms, tally.shifts, digits
+        )
 
     def _parts(self, start_ms: int, end_ms: int, levels: int = _LEVELS) -> Iterator[PeriodTallies]:
         """Yield the fewest buckets and sums of the lowest levels that cover a period."""

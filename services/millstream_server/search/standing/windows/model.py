@@ -90,6 +90,8 @@ class WindowGroup(Struct, frozen=True, gc=False):
     first_ms: int
     last_ms: int
     shifts: TimeShifts = NO_SHIFTS
+    #: ``value`` in plain decimal notation, if the double may lack some of its digits.
+    exact_value: str = ""
 
 
 class WindowGap(NamedTuple):
@@ -107,6 +109,8 @@ class QueryWindow(Struct, frozen=True):
     groups: Mapping[Key, WindowGroup]
     #: At most one gap of each kind.
     gaps: tuple[WindowGap, ...] = ()
+    #: True if an array has put some line of this or another window into several groups.
+    has_overlaps: bool = False
 
     @property
     def is_complete(self) -> bool:

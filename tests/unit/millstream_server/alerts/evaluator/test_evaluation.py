@@ -619,3 +619,17 @@ def test_a_successor_repeats_a_delivery_reports_a_stall_and_replays_it(monkeypat
 
         site.admin.alter_configs({site.topic: {"min.insync.replicas": "3"}})
         wait_until(lambda: "rejects new lines" in site.admin.describe_alert("burst").error)
+
+
+def test_a_threshold_and_a_value_keep_their_digits_in_every_result(site):
+    above, value = 2**53 + 3, 2**53 + 5  # The nearest double of both is 2**53 + 4.
+    site.create("large", statistic="max(n)", above=above)
+    site.create("equal", statistic="max(n)", above=value)
+    site.log(n=value)
+    body = site.received(rule="large", status="firing")
+    assert (body["value"], body["threshold"]) == (value, above)
+    assert site.last_firing("large").exact_value == str(value)
+    info = site.evaluated("large")
+    assert (info.rule.above, info.exact_value, info.firing[0].exact_value) == (above, value, value)
+    assert site.evaluated("equal").state == "ok"
+    assert site.admin.test_alert("large", since="10m").exact_peak_value == value

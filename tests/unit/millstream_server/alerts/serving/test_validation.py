@@ -86,3 +86,18 @@ def test_a_user_cannot_fill_the_catalog_but_can_always_delete():
         check_limits(Catalog(), change, "User:ann")
     check_limits(Catalog(), change, None)
     check_limits(Catalog().changed(change), ChangeCatalog(removed_searches=["0"]), "User:ann")
+
+
+def test_an_exact_threshold_must_agree_with_its_double_and_needs_upgraded_nodes():
+    def checked(above, digits):
+        kind = pb.ALERT_KIND_THRESHOLD
+        return checked_rule(pb.AlertRule(topics=["t"], kind=kind, above=above, exact_above=digits))
+
+    assert checked(0.1, "0.100").exact_above == ""
+    rule = checked(2.0**53, "9.0071992547409930e15")
+    assert rule.exact_above == "9007199254740993"
+    with pytest.raises(ServiceError, match="need metadata version 17"):
+        check_supported(rule, 16)
+    for digits in ("2", "one", "NaN", "1e999"):
+        with pytest.raises(ServiceError, match="nearest double"):
+            checked(1, digits)

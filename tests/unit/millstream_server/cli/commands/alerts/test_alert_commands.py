@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 import time
+from decimal import Decimal
 
 import pytest
 
@@ -360,3 +361,13 @@ def test_describe_names_the_command_that_forgets_a_silent_service(run, admin, ad
     assert "would make" in run("forget quiet service=shop --dry-run")
     assert "forgot 1 group" in run("forget quiet service=shop")
     assert not admin.describe_alert("quiet").firing
+
+
+@pytest.mark.parametrize("above", ["9007199254740993", "0.10000000000000000001", f"1{'0' * 23}"])
+def test_a_threshold_keeps_its_digits_in_options_and_files(run, admin, above):
+    run(f"create a logs.shop --stats sum(n) --above {above}")
+    assert Decimal(str(admin.describe_alert("a").rule.above)) == Decimal(above)
+    assert "rule a unchanged" in run("apply FILE", run("export").replace("'", ""))
+    assert "rule a unchanged" in run("apply FILE", run("export"))
+    shown = json.loads(run("describe a --format json"), parse_float=str)
+    assert Decimal(shown["rule"]["above"]) == Decimal(above)
