@@ -55,6 +55,8 @@ class QueryReader:
         self.unreadable = UnreadableBuckets()
         #: The schemas that scans have met in each topic, each with the time until which it occurs.
         self.used_schemas: dict[tuple[str, SchemaUse], int] = {}
+        #: True once an array has put some line into several groups.
+        self.has_overlaps = False
         #: False once the reader has been replaced or removed.
         self.is_active = True
         #: The query is scanned on its own until this time.
@@ -105,6 +107,7 @@ class QueryReader:
         by_signature = self._query.by_signature
         index = self.coverage.cursors[partition].index
         shifts = shifts_of(columns)
+        self.has_overlaps |= columns.has_overlaps
         # A slice copies a repeated field several times as fast as an iteration.
         samples = packed(columns.newest_ms[:], index, columns.newest_offsets[:])
         tallies = zip(
