@@ -10,6 +10,7 @@ zero byte nor a header that names a schema. Only its keys are read then, if it h
 
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -99,29 +100,36 @@ def is_stale(note: SchemaNote, schemas: Schemas) -> bool:
     return note.decoder_version != DECODER_VERSION or any(map(schemas.decoder, note.unknown))
 
 
-def may_name_schemas(file: SealedFile, index: SearchIndex | None) -> Booleans:
-    """Return the row groups in which the index allows a value or a header to name a schema. Raises
-    NotCachedError for an archived index."""
-    numbers = range(len(file.groups))
+class SchemaSigns(NamedTuple):
+    """What the index of a file shows about the values and the headers of its row groups."""
+
+    #: The row groups in which they may name a schema, if only because a summary is incomplete.
+    is_possible: Booleans
+    #: True if some value does begin with a zero byte, or the name of a schema's header is indexed.
+    is_likely: bool = False
+
+
+def schema_signs(file: SealedFile, index: SearchIndex | None) -> SchemaSigns:
+    """Read the signs of schemas in an index. Raises NotCachedError if it is archived."""
     if index is not None and has_known_parser(file):
         with suppress(UnusableIndexError):  # Then it rules out nothing.
-            is_possible = _may_begin_with_zero(file, index)
-            with_headers = [number for number in numbers if file.groups[number].has_headers]
-            is_possible[_HEADER_LOOKUP.candidates(index, with_headers)] = True
-            return is_possible
-    return np.ones(len(numbers), bool)
+            return _indexed_signs(file, index)
+    return SchemaSigns(np.ones(len(file.groups), bool), is_likely=index is None)
 
 
-def _may_begin_with_zero(file: SealedFile, index: SearchIndex) -> Booleans:
+def _indexed_signs(file: SealedFile, index: SearchIndex) -> SchemaSigns:
     """A start summary lacks the lines that a user's parser has read."""
     parser = file.manifest.parser
     missing: Sequence[bytes] = [b""] * len(file.groups)
     starts = StartSummaries(read_summaries(index, START_SUMMARIES, parser.version) or missing)
-    is_possible = starts.may_begin_with(0)
+    is_shown = starts.beginning_with(0)
+    with_headers = [number for number, group in enumerate(file.groups) if group.has_headers]
+    is_shown[_HEADER_LOOKUP.candidates(index, with_headers)] = True
+    is_possible = is_shown | ~starts.is_known | starts.has_unsure_lines
     if parser.rules:
         values = read_summaries(index, VALUE_SUMMARIES, parser.version)
         is_possible |= True if values is None else parsed_groups(ValueSummaries(values))
-    return is_possible
+    return SchemaSigns(is_possible, bool(is_shown.any()))
 
 
 class CurrentNotes:

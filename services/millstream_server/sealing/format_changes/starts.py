@@ -80,12 +80,12 @@ class StartSummaries:
         self._starts = binary_array([start.partition(_NO_BREAK_SPACE)[0] for start in written])
         self._owners = np.repeat(np.arange(len(groups)), list(map(len, groups)))
 
-    def may_begin_with(self, code: int) -> Booleans:
-        """Return the row groups in which a text may begin with a code."""
-        is_possible = ~self.is_known | self.has_unsure_lines
+    def beginning_with(self, code: int) -> Booleans:
+        """Return the row groups that list a start which begins with a code."""
+        is_listed = np.zeros(len(self.is_known), bool)
         if len(self._starts):
-            is_possible[self._owners[matching(self._starts, rf"^\x{code:02x}")]] = True
-        return is_possible
+            is_listed[self._owners[matching(self._starts, rf"^\x{code:02x}")]] = True
+        return is_listed
 
     def may_match(self, patterns: Sequence[re.Pattern[str]]) -> Booleans:
         """Return the row groups in which one of the patterns may match a text."""

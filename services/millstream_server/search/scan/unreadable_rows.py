@@ -27,11 +27,20 @@ from millstream_server.search.scan.source import SourceStep, overlap
 def needs_decoded_keys(wanted: ScanFilter) -> bool:
     """True for an erasure that reads keys, and for a search that names a field of a key. Any other
     search may be one of logs, in which ``key`` is also a common name of a pair."""
-    named = fields_named_by(compiled(wanted).term)
-    names = [shown_name_of(name).removeprefix(WRITTEN_PREFIX) for name in named]
+    names = _field_names(wanted)
     if any(name.startswith(KEY_PREFIX) for name in names):
         return True
     return wanted.language == "erasure" and (wanted.anywhere or KEY in names)
+
+
+def reads_keys(wanted: ScanFilter) -> bool:
+    """True if a filter may miss a record because its key cannot be decoded."""
+    return needs_decoded_keys(wanted) or KEY in _field_names(wanted)
+
+
+def _field_names(wanted: ScanFilter) -> list[str]:
+    named = fields_named_by(compiled(wanted).term)
+    return [shown_name_of(name).removeprefix(WRITTEN_PREFIX) for name in named]
 
 
 def unreadable_flags(block: RecordBlock, *, needs_keys: bool) -> Booleans | None:

@@ -4,20 +4,22 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
-from millstream_server.logs.columns.cells import Booleans
 from millstream_server.runtime.system.cache_budget import LruCache
 from millstream_server.schemas.decoding.registry import Schemas
 from millstream_server.sealing.format_changes.schema_changes import (
     NAMING_COLUMNS,
+    SchemaSigns,
     examined_note,
     is_stale,
-    may_name_schemas,
+    schema_signs,
     sufficient_note,
 )
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
+from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.source import UnreadableError
+from millstream_server.search.scan.unreadable_rows import reads_keys
 from millstream_server.storage.sealed.manifest import (
     WITHOUT_SCHEMAS,
     CorruptFileError,
@@ -37,14 +39,14 @@ class GroupSchemas:
         index: SearchIndex | None,
         cache: LruCache[Any],
         schemas: Schemas,
-        *,
-        is_erasure: bool,
+        wanted: ScanFilter,
     ) -> None:
         self.schemas = schemas
         self._file = file
         self._index = index
         self._cache = cache
-        self._is_erasure = is_erasure
+        self._wanted = wanted
+        self._is_erasure = wanted.language == "erasure"
         self._notes: dict[int, SchemaNote] = {}
         self._is_stale: dict[int, bool] = {}
         #: True if a rewrite of the file would spare later scans from decoding or examining rows.
@@ -110,23 +112,29 @@ class GroupSchemas:
         return self._notes[number]
 
     def _is_cleared(self, number: int) -> bool:
-        """Without any schema, an examination could only count unreadable records. That is worth
-        its cost only for an erasure, or where the manifest lists values that are not UTF-8.
-        Binary keys alone are common, and rarely name a schema."""
+        """Without any schema, an examination could only count unreadable records. Logs must not
+        pay for that, so a search examines only a file with a sign of schemas, binary values that
+        the index does not rule out, and the keys that its filter reads."""
         group = self._file.groups[number]
-        may_skip = not self._is_erasure and self.schemas.is_empty
-        if may_skip and (not group.has_binary or self._has_only_keys(number)):
+        only_keys = self._has_only_keys(number)
+        if only_keys and not group.has_keys:
             return True
-        return not group.has_keys and self._has_only_keys(number)
+        if self._is_erasure or not self.schemas.is_empty or (group.has_keys and self._reads_keys):
+            return False
+        return only_keys or not (group.has_binary or self._signs.is_likely)
 
     def _has_only_keys(self, number: int) -> bool:
         """True if nothing but a key can name a schema."""
-        return self._file.groups[number].schemas is None and not self._may_name_schemas[number]
+        return self._file.groups[number].schemas is None and not self._signs.is_possible[number]
 
     @cached_property
-    def _may_name_schemas(self) -> Booleans:
-        def load() -> tuple[Booleans, int]:
-            return may_name_schemas(self._file, self._index), _ENTRY_BYTES + len(self._file.groups)
+    def _reads_keys(self) -> bool:
+        return reads_keys(self._wanted)
 
-        is_possible: Booleans = self._cache.get((self._file.id, "schemas"), load)
-        return is_possible
+    @cached_property
+    def _signs(self) -> SchemaSigns:
+        def load() -> tuple[SchemaSigns, int]:
+            return schema_signs(self._file, self._index), _ENTRY_BYTES + len(self._file.groups)
+
+        signs: SchemaSigns = self._cache.get((self._file.id, "schemas"), load)
+        return signs

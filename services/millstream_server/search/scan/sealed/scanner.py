@@ -81,10 +81,7 @@ class SealedScanner:
         except (CorruptFileError, NewerFormatError) as error:
             raise UnreadableError(str(error)) from error
         parsers = ParserSet.decode(request.parsers)
-        is_erasure = request.HasField("erasure")
-        segment = SearchedSegment(
-            file, index, self._segments, parsers, schemas, is_erasure=is_erasure
-        )
+        segment = SearchedSegment(file, index, self._segments, parsers, schemas, filter_of(request))
         response = yield from _scan_segment(segment, self._blocks, request, is_late, cutoff)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(

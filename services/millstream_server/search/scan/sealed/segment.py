@@ -133,8 +133,7 @@ class SearchedSegment:
         cache: SegmentCache,
         parsers: ParserSet = NO_PARSERS,
         schemas: Schemas = NO_SCHEMAS,
-        *,
-        is_erasure: bool = False,
+        wanted: ScanFilter = ScanFilter(),  # noqa: B008 - it is immutable
     ) -> None:
         self.parsers = parsers
         self._file = file
@@ -160,9 +159,7 @@ class SearchedSegment:
         self._is_outdated = (
             self._index is None or self._index.is_outdated or parser.version != PARSER_VERSION
         )
-        self.schemas = GroupSchemas(
-            file, self._index, cache.summaries, schemas, is_erasure=is_erasure
-        )
+        self.schemas = GroupSchemas(file, self._index, cache.summaries, schemas, wanted)
 
     @property
     def needs_refresh(self) -> bool:

@@ -29,6 +29,8 @@ QUERIES = (
     ),
 )
 FIELDS = ("status", "level", "service", "items.sku", "key")
+# The start summary of a row group with such a line rules out nothing.
+COLOURED = rb'{"log":"\u001b[32mready\u001b[0m","stream":"stdout","time":"2026-01-02T03:04:05Z"}'
 
 
 @pytest.fixture
@@ -167,6 +169,45 @@ async def test_old_row_groups_of_logs_are_ruled_out_without_reading_a_row(
     assert [group.count for group in (await log.search(count={})).counts] == [270]
     assert not reads
     assert not log.needs_refresh
+
+
+@pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
+@pytest.mark.parametrize("kind", [*KINDS[:6], "unknown"])
+async def test_a_search_reports_old_records_with_a_schema_even_without_any_registry(
+    kind, stored, tmp_path
+):
+    shop = Shop()
+    batches = shop.batches(Random(1), [["log"], ["log", kind], ["log"]])
+    log = sealed(stored, tmp_path, shop, batches, old_format=4, group_bytes=1000)
+    shop.registry = shop.states[0]
+    query = f"{'key' if 'key' in kind else 'customer'}=nobody-at-all"
+    for request in ({}, {"count": {}}):
+        assert unreadable_in(await assert_alike(log, query, **request))
+
+
+async def test_one_old_row_group_with_a_schema_has_the_doubtful_ones_examined(tmp_path):
+    shop = Shop()
+    values = [shop.note({"customer": "somebody"})] * 200 + [COLOURED]
+    batches = [stored_batch([(n, NOW_MS, None, each, []) for n, each in enumerate(values)])]
+    log = sealed(SealedLog, tmp_path, shop, batches, old_format=4, group_bytes=1000)
+    shop.registry = shop.states[0]
+    [warning] = unreadable_in(await assert_alike(log, "nowhere-to-be-found"))
+    assert "200" in warning
+
+
+@pytest.mark.parametrize(
+    ("line", "is_read"),
+    [(b"some line", False), (COLOURED, False), (b"\0\0\0\0002026-01-02 INFO started", True)],
+)
+async def test_old_logs_give_no_warning_without_any_registry(line, is_read, tmp_path, reads):
+    shop = Shop()
+    batches = [stored_batch([(n, NOW_MS, b"web-1", line, []) for n in range(50)])]
+    log = sealed(SealedLog, tmp_path, shop, batches, old_format=4)
+    shop.registry = shop.states[0]
+    reads.clear()
+    assert not (await log.search("nowhere-to-be-found")).progress.warnings
+    assert bool(reads) == is_read
+    assert not (await log.search("key=nowhere-to-be-found")).progress.warnings
 
 
 async def test_an_erasure_reports_old_text_with_a_schema_even_without_any_registry(tmp_path):
