@@ -265,6 +265,19 @@ def test_previews_and_health_report_rejected_and_passed_records(admin, client, t
     assert stored(client, topic) == [AVRO, AVRO, b"text"]
 
 
+def test_a_mask_of_a_field_previews_and_rejects_an_unregistered_schema(admin, client, topic):
+    policy = Policy("emails", topic, mask_fields=["customer"])
+    harmless = AVRO.replace(b"@", b"-")
+    with Producer(**client) as producer:
+        producer.send(topic, harmless).result()
+        [warning, *_] = admin.test_policy(policy).warnings
+        assert f"at least 1 binary record in {topic}. It would reject " in warning
+        admin.apply_policies([policy])
+        with pytest.raises(RejectedRecordError, match="schema is not registered"):
+            producer.send(topic, harmless).result()
+    assert stored(client, topic) == [harmless]
+
+
 def test_an_erasure_removes_a_passed_record_and_changes_no_other(admin, client, topic):
     admin.apply_policies([Policy("emails", topic, mask="email", pass_binary=True)])
     harmless = AVRO.replace(b"@", b"-")

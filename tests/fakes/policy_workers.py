@@ -16,10 +16,6 @@ class InlineWorker:
         return run_task(self._schemas, task)
 
 
-async def _is_current():
-    return True
-
-
-def inline_rewriter(registry=SchemaRegistry, catch_up=_is_current):
+def inline_rewriter(registry=SchemaRegistry):
     """Return a ``Rewriter`` with a new worker."""
-    return Rewriter(InlineWorker(), registry, catch_up)
+    return Rewriter(InlineWorker(), registry)

@@ -73,8 +73,8 @@ class Broker:
         self.worker_runs = asyncio.Event()
         self.worker_runs.set()
         self.job_waits = asyncio.Event()
-        #: The registry's revision at each time that all brokers were asked to confirm it.
-        self.confirmed_revisions = []
+        #: The registry's ids at each time that all brokers have confirmed it.
+        self.confirmed_ids = []
         self.has_silent_peer = False
         self._servicer = SchemaServicer(
             open_authorizer(self), self, SystemClock(), Random(seed), self._confirm
@@ -82,8 +82,8 @@ class Broker:
 
     async def _confirm(self):
         if self.has_silent_peer:
-            raise ServiceError(Reason.TIMED_OUT, "a broker is silent")
-        self.confirmed_revisions.append(self.quorum.image.schemas.revision)
+            raise ServiceError(Reason.UNAVAILABLE, "a broker is silent")
+        self.confirmed_ids.append(set(self.quorum.image.schemas.schemas))
 
     def call(self, method, **fields):
         request = getattr(pb, f"{method}Request")(**fields)

@@ -381,6 +381,7 @@ class BrokerApp:
             coordinators=coordinators,
             upkeep_thread=self._upkeep_thread,
             on_seeded=self._reconciler.queue,
+            confirm_schemas=self.policies.confirm_schemas,
         )
         self._watch_disk()
         self._usage = OwnUsage(self.replicas, self._disk_monitor)

@@ -7,7 +7,7 @@ from millstream.v1.policy_service_pb2 import Policy, PolicyCounts
 from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
-from millstream_server.policies.rewriting.messages import RuleCount
+from millstream_server.policies.rewriting.messages import UNREGISTERED_PART, RuleCount
 from millstream_server.policies.risks import passing_risk, rejecting_risk
 from millstream_server.runtime.text.quantities import counted
 
@@ -19,14 +19,23 @@ _NAMED_TOPICS_MAX = 3
 def rejection_of(counts: Iterable[RuleCount], indexes: Sequence[int]) -> RejectedRecordsError:
     """Return the error for the rejected records of an append."""
     first, *others = (count for count in counts if count.rejected_count)
-    parts = list(first.rejected_parts)
+    parts = [part for part in first.rejected_parts if part != UNREGISTERED_PART]
     if len(parts) > _NAMED_PARTS_MAX:
         parts[_NAMED_PARTS_MAX:] = ["other part"]
     also = " (other masks match too)" if others else ""
+    if parts:
+        problem = (
+            f"matches a binary {' or '.join(parts)}{also}, which masking would corrupt (with a "
+            "registered schema, only unconstrained strings can be masked): remove the secret from "
+            "the record"
+        )
+    else:
+        problem = (
+            f"cannot find its fields{also}, because the record's schema is not registered: add "
+            "the schema with `millstream schema import` and send the record again"
+        )
     return RejectedRecordsError(
-        f"the policy {first.name} matches a binary {' or '.join(parts)}{also}, which masking would "
-        "corrupt (with a registered schema, only unconstrained strings can be masked): "
-        "remove the secret from the record, or store it unmasked after "
+        f"the policy {first.name} {problem}, or store it unmasked after "
         f"`millstream policy alter {first.name} --pass-binary`",
         indexes,
     )
@@ -43,8 +52,8 @@ def preview_warning(policy: Policy, counts: Mapping[str, int], *, is_exact: bool
     if policy.mask.pass_binary:
         return f"{found}. It would store such records with their binary parts unmasked."
     return (
-        f"{found}. It would reject such records, because masking would corrupt them. To store them "
-        "unmasked instead, use --pass-binary."
+        f"{found}. It would reject such records, because masking would corrupt them. Register "
+        "their schemas, or use --pass-binary to store them unmasked."
     )
 
 

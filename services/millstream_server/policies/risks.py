@@ -118,15 +118,18 @@ def rejecting_risk(record_count: int) -> str:
     """Return the phrase for a mask that has recently rejected binary records."""
     return (
         f"has rejected {counted(record_count, 'binary record')} in the last {RECENT_MINUTES} "
-        "minutes, because masking would corrupt them. Remove the secrets in the producer, or alter "
-        "the policy with `--pass-binary` to store them unmasked"
+        "minutes, because masking would corrupt them. Register their schemas, remove the secrets "
+        "in the producer, or alter the policy with `--pass-binary` to store them unmasked"
     )
 
 
 def passing_risk(record_count: int) -> str:
     """Return the phrase for a mask that has recently passed binary records."""
     records = counted(record_count, "binary record")
-    return f"has passed {records} with unmasked secrets in the last {RECENT_MINUTES} minutes"
+    return (
+        f"has passed {records} with unmasked secrets or unregistered schemas in the last "
+        f"{RECENT_MINUTES} minutes"
+    )
 
 
 def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:

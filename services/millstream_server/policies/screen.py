@@ -7,7 +7,7 @@ expression. In case of doubt, the append goes to the worker.
 """
 
 from collections.abc import Callable, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import pairwise
 
 from millstream.record import parse_records
@@ -20,6 +20,7 @@ from millstream_server.logs.masking.binary import (
 from millstream_server.logs.masking.records import RecordMask, record_mask
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.messages import TopicRules
+from millstream_server.schemas.decoding.records import BINARY_KEY_BYTES
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.storage.model.appends import IncomingBatch
@@ -32,18 +33,19 @@ _NAME_LENGTH_MAX = 128
 # All topics share this memory for the header names that senders have chosen.
 _CACHED_NAMES_BYTES = 2 * 1024 * 1024
 
-#: As ``UnknownSchemas.may_decode``.
-MayDecode = Callable[[str, str, int], bool]
+#: True if the node's image has the schema with an id.
+IsRegistered = Callable[[int], bool]
 
 
 class PolicyScreen:
     """The screen for the policies of one topic."""
 
-    def __init__(self, rules: TopicRules, may_decode: MayDecode = lambda *_: True) -> None:
+    def __init__(self, rules: TopicRules, is_registered: IsRegistered = lambda _: True) -> None:
         parsers = ParserSet.decode(rules.parsers)
         self._is_log_topic = rules.is_log_topic
         self._decodes = rules.decodes
-        self._may_decode = partial(may_decode, rules.topic)
+        self._masks_fields = rules.masks_fields
+        self._is_registered = is_registered
         # A mask's condition can only spare lines, so it is ignored.
         self._masks = [record_mask(rule.mask, parsers) for rule in rules.rules if rule.mask]
         self._prefilters = [
@@ -87,17 +89,16 @@ class PolicyScreen:
 
     def _has_schema_id(self, keys: list[bytes], values: list[bytes]) -> bool:
         """No schema has the id 0, which a small number of 64 bits would have."""
-        return any(
-            self._may_decode(part, schema_id)
-            for part, items in (("key", keys), ("value", values))
-            for schema_id in {
-                int.from_bytes(each[:PREFIX_BYTES]) for each in items if has_prefix(each)
-            }
-            if schema_id
-        )
+        for items, ignored_sizes in (keys, BINARY_KEY_BYTES), (values, ()):
+            for each in filter(has_prefix, items):
+                is_reported = self._masks_fields and len(each) not in ignored_sizes
+                schema_id = int.from_bytes(each[:PREFIX_BYTES])
+                if schema_id and (is_reported or self._is_registered(schema_id)):
+                    return True
+        return False
 
 
-def screen_for(rules: TopicRules, may_decode: MayDecode) -> PolicyScreen | None:
+def screen_for(rules: TopicRules, is_registered: IsRegistered) -> PolicyScreen | None:
     """Return None if all appends must go to the worker."""
     if len(rules.rules) > _RULES_MAX or any(
         rule.mask.regexes if rule.mask else len(rule.where) > _CONDITION_LENGTH_MAX
@@ -105,7 +106,7 @@ def screen_for(rules: TopicRules, may_decode: MayDecode) -> PolicyScreen | None:
     ):
         return None
     try:
-        return PolicyScreen(rules, may_decode)
+        return PolicyScreen(rules, is_registered)
     except (KeyError, ValueError):  # The worker reports a policy that this version cannot apply.
         return None
 

@@ -27,6 +27,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Executor
+from millstream_server.schemas.serving.store import ConfirmSchemas
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.log_key import LogKey
 
@@ -55,6 +56,7 @@ class BrokerBackup:
         coordinators: TransactionCoordinators,
         upkeep_thread: Executor,
         on_seeded: Callable[[LogKey], None],
+        confirm_schemas: ConfirmSchemas,
     ) -> None:
         """Create the servicers, after ``archive`` has been attached. ``upkeep_thread`` creates and
         deletes the logs. ``on_seeded`` is called when a restored log can be opened."""
@@ -66,13 +68,14 @@ class BrokerBackup:
         self._continuous = ContinuousBackupServicer(self._context.node_id, self._cuts, peers)
         if archive.archiver_context is not None:
             self._driver = self._continuous.attach(archive.archiver_context, self.progress)
+        self._restores = RestoreServicer(self._context, self.progress, confirm_schemas)
         self.metrics = BackupMetrics(self._context, self.progress)
 
     def register(self, table: CallTable) -> None:
         """Add the services for backups and restores to a table of calls."""
         self._cuts.register(table)
         table.add(CONTINUOUS_BACKUP_SERVICE, self._continuous)
-        table.add(RESTORE_SERVICE, RestoreServicer(self._context, self.progress))
+        table.add(RESTORE_SERVICE, self._restores)
 
     def loops(self) -> Loops:
         """Return the task of the continuous backup, if the broker has an archive."""

@@ -49,12 +49,13 @@ class TopicSchemas:
         self._ids = _ids_of(self._original, lambda subject: topic_of(subject) not in unrelated)
 
     def changes(self, registry: SchemaRegistry) -> list[ChangeSchemas]:
-        """Return the changes, with their revisions, that add what a registry lacks. Raises
-        ServiceError if they conflict with it, or exceed its limits."""
+        """Return the changes, with their revisions, that add what a registry lacks: first the
+        schemas, and then the subjects. Raises ServiceError if they conflict with it, or exceed its
+        limits."""
         index = IndexedRegistry(registry)
         schemas = [self._record(schema_id) for schema_id in sorted(self._ids)]
         try:
-            pieces = list(pieces_of(plan_import(index, schemas, self._subjects(registry))))
+            change = plan_import(index, schemas, self._subjects(registry))
         except ServiceError as error:
             if error.reason != Reason.RESOURCE_ALREADY_EXISTS:
                 raise
@@ -64,6 +65,10 @@ class TopicSchemas:
                 "topic's own subject conflicts, choose another name with --as; otherwise, restore "
                 "the backup into a new cluster with --data",
             ) from None
+        pieces = [
+            *pieces_of(ChangeSchemas(schemas=change.schemas)),
+            *pieces_of(ChangeSchemas(subjects=change.subjects)),
+        ]
         for piece in pieces:
             check_limits(index, piece)
             piece.revision = index.registry.revision + 1

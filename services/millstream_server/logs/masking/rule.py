@@ -26,6 +26,11 @@ class MaskRule(Struct, frozen=True):
     #: Empty unless a replacement ends with a hash of the value.
     hash_key: bytes = b""
 
+    @property
+    def names_fields(self) -> bool:
+        """True if it names a field that may be within a key or a value."""
+        return any(not field.startswith("headers.") for field in self.fields)
+
     def __repr__(self) -> str:
         return f"MaskRule({self.name!r})"
 

@@ -81,7 +81,6 @@ class BrokerPolicies:
         self._cluster = context.cluster
         self._log_topics = context.config.log_topics
         self._brokers = PolicyBrokers(context.node_id, context.cluster, peers, self.counters)
-        self._images = catalog.authorizer.images
         rewriter = self._rewriter_with(self._preview_workers)
         lines = PreviewLines(searches, rewriter, self._check_workers, context.clock)
         self.previews = PolicyPreviews(catalog, searches, lines)
@@ -116,7 +115,7 @@ class BrokerPolicies:
             from millstream_server.policies.screen import screen_for
 
             self._screens[append.topic_id] = screen_for(
-                self._rules_of(append.topic_id), self._rewriter.unknown_schemas.may_decode
+                self._rules_of(append.topic_id), self._is_registered
             )
         screen = self._screens[append.topic_id]
         return screen is None or not screen.passes(append.batches)
@@ -163,8 +162,16 @@ class BrokerPolicies:
     async def confirm_schemas(self) -> None:
         """Wait until the policies of all brokers know the committed schemas. A later policy
         reaches each broker after them anyway. Raises ServiceError."""
-        if self._cluster.image.catalog.policies:
-            await self._brokers.confirm()
+        try:
+            if (await self._cluster.read_barrier()).catalog.policies:
+                await self._brokers.confirm()
+        except ServiceError as error:
+            raise ServiceError(
+                Reason.UNAVAILABLE,
+                "the policies of all brokers need a new schema before it can be used, but a node "
+                "has not responded; try again",
+                indeterminate=False,
+            ) from error
 
     async def findings(self, may_describe: Callable[[str], bool]) -> list[Finding]:
         """Ask all brokers for the dropped errors and the binary records of the last minutes."""
@@ -181,10 +188,10 @@ class BrokerPolicies:
         await self._check_workers.close()
 
     def _rewriter_with(self, workers: RewriteWorkers) -> Rewriter:
-        return Rewriter(workers, lambda: self._cluster.image.schemas, self._catch_up)
+        return Rewriter(workers, lambda: self._cluster.image.schemas)
 
-    async def _catch_up(self) -> bool:
-        return await self._images.catch_up()
+    def _is_registered(self, schema_id: int) -> bool:
+        return schema_id in self._cluster.image.schemas.schemas
 
     def _rules_by_name(self, topic_name: str) -> tuple[PolicyRule, ...]:
         topic = self._cluster.image.topic(topic_name)

@@ -12,8 +12,6 @@ from itertools import compress, count
 from operator import or_
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from millstream.record import parse_header
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
@@ -71,14 +69,14 @@ def decode_appends(appends: Sequence[Sequence[bytes]], schemas: Schemas) -> list
     results = []
     for own in _decoded(appends):
         finder = PartFinder(schemas)
-        unknown = finder.read(batch.decoded for batch in own)
+        finder.read(batch.decoded for batch in own)
         lines = tuple(
             (row - own[0].rows.start, part.name, part.line)
             for row, parts in finder.parts.items()
             for part in parts
             if part.line is not None
         )
-        results.append(RewriteResult(lines=lines, unknown_schemas=unknown))
+        results.append(RewriteResult(lines=lines))
     return results
 
 
@@ -86,24 +84,12 @@ def _rewritten(
     rules: TopicRules, appends: Sequence[Sequence[bytes]], schemas: Schemas, *, may_grow: bool
 ) -> list[RewriteResult]:
     sent = list(_decoded(appends))
-    if not rules.decodes:
-        return _results(rules, sent, {}, may_grow=may_grow)
-    finder = PartFinder(schemas)
-    unknown = [finder.read(batch.decoded for batch in own) for own in sent]
-    results = _results(rules, sent, finder.parts, may_grow=may_grow)
-    return [replace(each, unknown_schemas=own) for each, own in zip(results, unknown, strict=True)]
-
-
-def _results(
-    rules: TopicRules,
-    sent: list[list[_SentBatch]],
-    parts: dict[int, list[TypedPart]],
-    *,
-    may_grow: bool,
-) -> list[RewriteResult]:
     batches = [batch for own in sent for batch in own]
-    records = _records_of(rules, batches, parts, may_grow=may_grow)
-    decided = decide_rows(rules, records)
+    finder = PartFinder(schemas, needs_unregistered=rules.masks_fields)
+    if rules.decodes:
+        finder.read(batch.decoded for batch in batches)
+    records = _records_of(rules, batches, finder.parts, may_grow=may_grow)
+    decided = decide_rows(rules, records, finder.unregistered)
     if not (decided.affected or decided.rejected or decided.passed):
         return [RewriteResult()] * len(sent)
     is_changed = _in_any([*decided.affected.values(), *decided.rejected.values()], len(records))

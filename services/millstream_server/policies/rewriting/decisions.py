@@ -4,8 +4,12 @@ Conditions use the filter of searches, with ``PolicyRule.mentions``. All conditi
 as they were sent, and decoded if they have a schema. A policy without ``reads_schemas`` removes
 records only by their bytes, and masks them if either form meets its condition. If a part with a
 registered schema does not decode, no condition can be trusted: masks apply, and drops do not.
+
+If a part's schema is not registered, a mask cannot find the fields that it names, so the part
+counts as a binary match. It is only passed and counted where a rejection might be wrong.
 """
 
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -18,6 +22,7 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
 from millstream_server.policies.rewriting.messages import (
     ERRORS_QUERY,
+    UNREGISTERED_PART,
     PolicyRule,
     SplitStage,
     TopicRules,
@@ -54,8 +59,11 @@ class DecidedRows(NamedTuple):
     binary_parts: dict[str, dict[int, str]]
 
 
-def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
-    """Choose the rows that drops and samples remove, and mask the others."""
+def decide_rows(
+    rules: TopicRules, records: TaskRecords, unregistered: Mapping[int, bool]
+) -> DecidedRows:
+    """Choose the rows that drops and samples remove, and mask the others. ``unregistered`` is that
+    of ``PartFinder``."""
     is_kept = np.ones(len(records), bool)
     stage = rules.split_stage
     affected = {}
@@ -74,12 +82,18 @@ def decide_rows(rules: TopicRules, records: TaskRecords) -> DecidedRows:
             found = records.mask(
                 rule.mask, is_selected | is_further, reads_schemas=rule.reads_schemas
             )
+            spared = set(found.spared)
+            for row, is_certain in unregistered.items() if rule.mask.names_fields else ():
+                if is_kept[row] and row not in found.binary_parts:
+                    found.binary_parts[row] = UNREGISTERED_PART
+                    if not (is_certain and is_selected[row] and rule.reads_schemas):
+                        spared.add(row)
             if _has_any(found.is_changed):
                 affected[rule.name] = found.is_changed
             if found.binary_parts:
                 binary_parts[rule.name] = found.binary_parts
                 for row in found.binary_parts:
-                    passes = rule.passes_binary or row in found.spared or is_further[row]
+                    passes = rule.passes_binary or row in spared or is_further[row]
                     outcome = passed if passes else rejected
                     if rule.name not in outcome:
                         outcome[rule.name] = np.zeros(len(records), bool)

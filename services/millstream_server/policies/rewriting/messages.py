@@ -6,13 +6,14 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from millstream.record.schema_ids import SchemaKey
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.search.terms.mentions import Mentions
 
 WORKER_MODULE = "millstream_server.policies.rewriting.worker"
 #: The lines whose removal is reported.
 ERRORS_QUERY = "level>=error"
+#: In ``RuleCount.rejected_parts``, a key or value whose schema is not registered.
+UNREGISTERED_PART = "part without a registered schema"
 
 
 class PolicyRule(Struct, frozen=True):
@@ -67,6 +68,11 @@ class TopicRules(Struct, frozen=True):
         """False if all policies read only the stored bytes of a record with a schema."""
         return any(rule.mask or rule.reads_schemas for rule in self.rules)
 
+    @property
+    def masks_fields(self) -> bool:
+        """True if a mask needs the schema of a record to find the fields that it names."""
+        return any(rule.mask and rule.mask.names_fields for rule in self.rules)
+
 
 class RewriteRequest(Struct, frozen=True):
     """The validated batches of one append."""
@@ -116,8 +122,6 @@ class RewriteResult(Struct, frozen=True):
     rejected: tuple[int, ...] = ()
     #: The index of the record, ``key`` or ``value``, and the text of each part that decodes.
     lines: tuple[tuple[int, str, bytes], ...] = ()
-    #: The schemas that the worker lacks, each after the part that names it: ``key`` or ``value``.
-    unknown_schemas: frozenset[tuple[str, SchemaKey]] = frozenset()
 
 
 class RewriteOutcome(Struct, frozen=True):

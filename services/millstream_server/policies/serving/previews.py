@@ -298,9 +298,15 @@ class PolicyPreviews:
         caller: Caller,
     ) -> None:
         """Examine the newest affected lines. Other topics than those of logs are searched one by
-        one, so that a busy topic does not hide their records."""
+        one, so that a busy topic does not hide their records. The query cannot find a field in a
+        record whose schema is not registered, so a topic without a match is examined too."""
         affected = [counts.topic for counts in response.topics if counts.selected_lines]
-        alone = [name for name in affected if not self._log_topics.includes(name)]
+        unmatched = [
+            counts.topic
+            for counts in response.topics
+            if record.policy.mask.fields and counts.tested_lines and not counts.selected_lines
+        ]
+        alone = [name for name in affected + unmatched if not self._log_topics.includes(name)]
         alone = alone[:_EXAMINED_TOPICS_MAX]
         others = [name for name in affected if name not in alone][:ENTRIES_MAX]
         found: Counter[str] = Counter()
@@ -308,6 +314,8 @@ class PolicyPreviews:
         for names in filter(None, [*([name] for name in alone), others]):
             search = deepcopy(request)
             search.topics[:] = names
+            if names[0] in unmatched:
+                search.ClearField("query")
             newest = await self.lines.newest(search, _EXAMINED_LINES_MAX, caller)
             examined_count += len(newest)
             for topic, lines in groupby(sorted(newest, key=itemgetter(0)), itemgetter(0)):
@@ -316,7 +324,9 @@ class PolicyPreviews:
                 found[topic] += await self.lines.binary_count(rules, records, caller)
         if found.total():
             response.binary_records = found.total()
-            is_exact = examined_count >= response.affected_lines
+            is_exact = examined_count >= response.affected_lines and not any(
+                found[name] for name in unmatched
+            )
             response.warnings.insert(0, preview_warning(record.policy, +found, is_exact=is_exact))
 
 

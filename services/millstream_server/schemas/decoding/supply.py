@@ -13,8 +13,16 @@ _Result = TypeVar("_Result")
 Attempt = Callable[[int, bytes], Awaitable[_Result]]
 
 
+async def supplied(attempt: Attempt[_Result], registry: SchemaRegistry) -> _Result:
+    """Send the registry only to a worker that needs it, so that logs never pay for it."""
+    try:
+        return await attempt(registry.revision, b"")
+    except RegistryNeeded:
+        return await attempt(registry.revision, registry.encoded)
+
+
 class SchemaSupply:
-    """Sends the registry only to the workers that need it, so that logs never pay for it."""
+    """Repeats a task that has met a schema which the node's image did not have yet."""
 
     def __init__(
         self, registry: Callable[[], SchemaRegistry], catch_up: Callable[[], Awaitable[object]]
@@ -32,10 +40,7 @@ class SchemaSupply:
         A record can reach this node before its schema does. The schema was registered before the
         record was written, so catching up once is enough."""
         registry = self._registry()
-        try:
-            result = await attempt(registry.revision, b"")
-        except RegistryNeeded:
-            result = await attempt(registry.revision, registry.encoded)
+        result = await supplied(attempt, registry)
         if met_unknown(result):
             await self._catch_up()
             if (newer := self._registry()).revision > registry.revision:

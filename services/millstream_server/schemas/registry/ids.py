@@ -16,14 +16,6 @@ from millstream_metadata.schemas import SchemaRegistry
 ALLOCATED_IDS = range(0x0E00_0000, 0x1B00_0000)
 #: Far more ids than a registry can hold.
 DISTANCE = 1_000_000
-# Few enough that random bytes practically never begin with one of them.
-_UPCOMING_IDS_COUNT = 1000
-
-
-def upcoming_ids(next_id: int) -> range:
-    """Return the only ids that may have been allocated without the knowledge of a broker whose
-    registry has this ``next_id``. A registration waits for all brokers before it uses another."""
-    return range(next_id, next_id + _UPCOMING_IDS_COUNT if next_id else 0)
 
 
 def allocate_id(registry: SchemaRegistry, controller_epoch: int, chance: float) -> int:

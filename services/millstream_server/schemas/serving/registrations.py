@@ -32,7 +32,6 @@ from millstream_server.schemas.registry.versions import (
     find_version,
     versions_of,
 )
-from millstream_server.schemas.serving.announced_ids import AnnouncedIds
 from millstream_server.schemas.serving.compiler import SchemaCompiler
 from millstream_server.schemas.serving.store import SchemaStore, SchemaView
 
@@ -43,16 +42,10 @@ class Registrations:
     """The methods raise ServiceError."""
 
     def __init__(
-        self,
-        store: SchemaStore,
-        compiler: SchemaCompiler,
-        ids: AnnouncedIds,
-        clock: Clock,
-        random: Random,
+        self, store: SchemaStore, compiler: SchemaCompiler, clock: Clock, random: Random
     ) -> None:
         self._store = store
         self._compiler = compiler
-        self._ids = ids
         self._clock = clock
         self._random = random
         # Each new version invalidates the comparisons of the others, so they take turns.
@@ -82,7 +75,7 @@ class Registrations:
     async def _add(
         self, submission: Submission, request: pb.RegisterSchemaRequest, caller: Caller
     ) -> pb.RegisterSchemaResponse | None:
-        """Returns None if the subject has changed since the submission, or the next id has."""
+        """Returns None if the subject has changed since the submission."""
         name = submission.subject
         submission.check_allowed(request)
         if submission.settings.mode != pb.SCHEMA_MODE_IMPORT:
@@ -90,8 +83,6 @@ class Registrations:
             versions = versions_of(submission.index, name)
             if problems := await self._compiler.problems(submission, level, versions, caller):
                 raise refusal(name, level, problems)
-        if not request.HasField("id"):
-            await self._ids.announce(caller)
 
         def plan(view: SchemaView) -> tuple[ChangeSchemas, pb.RegisterSchemaResponse | None]:
             if not submission.is_valid_in(view.index):
@@ -105,8 +96,6 @@ class Registrations:
                 controller_epoch=view.controller_epoch,
                 chance=self._random.random(),
             )
-            if change.next_id and not self._ids.includes(version.id, view):
-                return ChangeSchemas(), None
             record = change.schemas[0] if change.schemas else view.index.schemas[version.id]
             message = version_message(record, name, version)
             return change, pb.RegisterSchemaResponse(version=message, created=bool(change.subjects))

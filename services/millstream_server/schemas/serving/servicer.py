@@ -1,7 +1,7 @@
 """The public ``SchemaService``."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 from random import Random
 from typing import Any
@@ -42,11 +42,10 @@ from millstream_server.schemas.registry.settings import (
     plan_settings,
 )
 from millstream_server.schemas.registry.versions import LATEST, existing_version
-from millstream_server.schemas.serving.announced_ids import AnnouncedIds
 from millstream_server.schemas.serving.compiler import SchemaCompiler
 from millstream_server.schemas.serving.jobs import SchemaWorkers
 from millstream_server.schemas.serving.registrations import Registrations
-from millstream_server.schemas.serving.store import SchemaStore, SchemaView
+from millstream_server.schemas.serving.store import ConfirmSchemas, SchemaStore, SchemaView
 from millstream_server.security.authorization.authorizer import Authorizer
 
 # A listing lets other calls run after it has checked the ACLs of this many subjects.
@@ -62,14 +61,10 @@ class SchemaServicer:
         workers: SchemaWorkers,
         clock: Clock,
         random: Random,
-        confirm: Callable[[], Awaitable[None]],
+        confirm: ConfirmSchemas,
     ) -> None:
-        """``confirm`` waits until the policies of all brokers know the committed registry. They
-        could otherwise take a record with a new id for other binary data."""
-        self._confirm = confirm
-        self._store = SchemaStore(authorizer)
-        compiler, ids = SchemaCompiler(workers), AnnouncedIds(self._store, random, confirm)
-        self._registrations = Registrations(self._store, compiler, ids, clock, random)
+        self._store = SchemaStore(authorizer, confirm)
+        self._registrations = Registrations(self._store, SchemaCompiler(workers), clock, random)
 
     async def register(
         self, request: pb.RegisterSchemaRequest, caller: Caller
@@ -78,8 +73,6 @@ class SchemaServicer:
         register = partial(self._registrations.register, request, caller)
         response = await self._store.read(register, caller)
         caller.add_to_audit({"version": response.version.version, "id": response.version.id})
-        if request.HasField("id"):
-            await self._confirm()
         return response
 
     async def look_up(
@@ -99,8 +92,6 @@ class SchemaServicer:
         add = partial(self._registrations.import_versions, request, caller)
         response = await self._store.read(add, caller)
         caller.add_to_audit({"created": response.created})
-        if not request.validate_only:
-            await self._confirm()
         return response
 
     async def get_schema(

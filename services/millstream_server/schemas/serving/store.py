@@ -1,4 +1,8 @@
-"""Reads and changes the registry for one broker."""
+"""Reads and changes the registry for one broker.
+
+Clients find a schema only through a subject. A new schema is therefore committed alone, and gets
+its subject once all brokers have it. No record with its id can then reach a policy that lacks it.
+"""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -22,6 +26,9 @@ from millstream_server.security.authorization.authorizer import Authorizer
 
 _Response = TypeVar("_Response")
 
+#: Waits until the policies of all brokers have the committed schemas. Raises ServiceError.
+ConfirmSchemas = Callable[[], Awaitable[None]]
+
 
 class SchemaView(Struct, frozen=True):
     """One caller's view of one revision."""
@@ -41,7 +48,8 @@ class SchemaView(Struct, frozen=True):
 class SchemaStore:
     """Runs on the event loop. The methods raise ServiceError."""
 
-    def __init__(self, authorizer: Authorizer) -> None:
+    def __init__(self, authorizer: Authorizer, confirm: ConfirmSchemas) -> None:
+        self._confirm = confirm
         self._authorizer = authorizer
         self._plane = authorizer.plane
         self._writes = OptimisticWrites(self._plane, "schemas", SCHEMAS_VERSION)
@@ -79,15 +87,32 @@ class SchemaStore:
         validate_only: bool = False,
     ) -> _Response:
         """Commit the change that ``plan`` returns unless it is empty, and return its response. If
-        another broker has changed the registry meanwhile, ``plan`` is called again."""
+        another broker has changed the registry meanwhile, or once all brokers have the new
+        schemas, ``plan`` is called again."""
+        confirmed_ids: set[int] = set()
 
-        async def prepare(_: Image) -> tuple[ExecuteRequest | None, _Response]:
+        async def prepare(_: Image) -> tuple[ExecuteRequest | None, tuple[_Response, set[int]]]:
             view = self.view(caller)
             change, response = plan(view)
             check_limits(view.index, change, view.permissions.owner)
-            if validate_only or not change.ByteSize():
-                return None, response
+            if validate_only:
+                return None, (response, set())
+            if new_ids := _first_used_ids(view.index, change) - confirmed_ids:
+                del change.subjects[:]
+            if not change.ByteSize():
+                return None, (response, new_ids)
             change.revision = view.index.registry.revision + 1
-            return ExecuteRequest(change_schemas=change), response
+            return ExecuteRequest(change_schemas=change), (response, new_ids)
 
-        return await self._writes.write(prepare, caller)
+        while True:
+            response, new_ids = await self._writes.write(prepare, caller)
+            if not new_ids:
+                return response
+            await self._confirm()
+            confirmed_ids |= new_ids
+
+
+def _first_used_ids(index: IndexedRegistry, change: ChangeSchemas) -> set[int]:
+    """Return the ids that have no subject before a change, and have one after it."""
+    versions = (version for subject in change.subjects for version in subject.versions)
+    return {version.id for version in versions if not index.holders.get(version.id)}

@@ -1,12 +1,15 @@
 """The schemas that the restore of one topic adds to a cluster."""
 
 from functools import reduce
+from types import SimpleNamespace
 
 import pytest
 
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.controller_service_pb2 import ExecuteResponse
+from millstream_server.backup.broker.restoring import topic_restore
 from millstream_server.backup.restoring.topic_schemas import TopicSchemas
 from millstream_server.schemas.registry import limits
 from tests.fakes.schema_records import registry_of, schema_record
@@ -46,6 +49,27 @@ def test_a_topic_brings_its_subjects_and_references_but_no_other_topics_schemas(
     assert sorted(registry.schemas) == [1, 2, 3, 5, 9]
     assert registry.schemas[9].first_subject == "old-value"
     assert registry.next_id == 0
+
+
+async def test_all_brokers_have_the_restored_schemas_before_a_subject_does(monkeypatch):
+    registry, confirmed = EMPTY, []
+
+    async def execute(write, caller):
+        nonlocal registry
+        registry = registry.changed(write.change_schemas)
+        return ExecuteResponse()
+
+    async def missing_changes(context, schemas, creation):
+        return schemas.changes(registry)
+
+    async def confirm():
+        confirmed.append(registry)
+
+    monkeypatch.setattr(topic_restore, "_schema_changes", missing_changes)
+    context = SimpleNamespace(cluster=SimpleNamespace(execute=execute))
+    await topic_restore._add_schemas(context, confirm, plan("orders", "old"), None, None)
+    assert registry == restored("orders", "old")
+    assert [(each.schemas, each.subjects) for each in confirmed] == [(registry.schemas, {})]
 
 
 def test_a_restore_into_the_original_adds_only_renamed_subjects():

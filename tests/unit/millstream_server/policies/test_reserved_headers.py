@@ -36,7 +36,9 @@ TASK_ID = "0b9f3c1e-8a41-4c6d-9e2f-123456789012"
 
 def masked(name, value):
     """Return the stored value. Lists, columns and a search for secrets must agree."""
-    rules = TopicRules("jobs", (PolicyRule("p", "", 1.0, MASK),), is_log_topic=False)
+    # The mask would reject the value, because the header's schema is not registered.
+    rule = PolicyRule("p", "", 1.0, MASK, passes_binary=name == "__value_schema_id")
+    rules = TopicRules("jobs", (rule,), is_log_topic=False)
     found = set()
     for count in (1, 60):
         batch = stored_batch([(row, NOW_MS, None, b"job", [(name, value)]) for row in range(count)])

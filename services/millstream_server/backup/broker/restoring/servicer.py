@@ -14,6 +14,7 @@ from millstream_server.runtime.rpc.access import CLUSTER, TOPIC, Operation, alwa
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
+from millstream_server.schemas.serving.store import ConfirmSchemas
 
 _PROBLEMS_MAX = 10
 
@@ -21,7 +22,10 @@ _PROBLEMS_MAX = 10
 class RestoreServicer:
     """Restores topics, and reports the progress that the metadata has."""
 
-    def __init__(self, context: BrokerContext, progress: BackupProgress) -> None:
+    def __init__(
+        self, context: BrokerContext, progress: BackupProgress, confirm_schemas: ConfirmSchemas
+    ) -> None:
+        self._confirm_schemas = confirm_schemas
         self._context = context
         self._progress = progress
 
@@ -31,7 +35,7 @@ class RestoreServicer:
         """Create a topic from a backup."""
         from millstream_server.backup.broker.restoring.topic_restore import restore_topic
 
-        return await restore_topic(self._context, request, caller)
+        return await restore_topic(self._context, self._confirm_schemas, request, caller)
 
     async def describe_restores(
         self, request: pb.DescribeRestoresRequest, caller: Caller

@@ -1,5 +1,6 @@
 """``RestoreTopic``: reads a backup point, and has the controller create one of its topics."""
 
+from collections.abc import Iterable
 from functools import partial
 
 from millstream.v1 import restore_service_pb2 as pb
@@ -32,15 +33,17 @@ from millstream_server.broker.resources.jobs import run_job
 from millstream_server.catalog.optimistic_writes import ATTEMPTS_MAX, keeps_changing
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.schemas.serving.store import ConfirmSchemas
 
 
 async def restore_topic(
-    context: BrokerContext, request: pb.RestoreTopicRequest, caller: Caller
+    context: BrokerContext, confirm: ConfirmSchemas, request: pb.RestoreTopicRequest, caller: Caller
 ) -> pb.RestoreTopicResponse:
     """Create the topic. Raises ServiceError."""
     image = await context.cluster.read_barrier()
     check_backups_allowed(image.metadata_version)
     url = request.url or (image.backups.origin.url if image.backups.origin else "")
+    restore_from = partial(_restore, context, confirm, request, caller)
     missing = ""
     newer = ""
     try:
@@ -58,7 +61,7 @@ async def restore_topic(
                     taken = format_timestamp(found.point.cut_ms)
                     older = f"the topic comes from the cluster's own backup of {taken}, but {newer}"
                     warnings = [older] if newer else []
-                    return await _restore(context, request, caller, archive_store, found, warnings)
+                    return await restore_from(archive_store, found, warnings)
                 missing = f"the continuous backup has no topic {request.topic[:250]!r}, and "
             elif not url:
                 raise points.NoSingleBackupError(
@@ -68,7 +71,7 @@ async def restore_topic(
         store = open_store(url, endpoint=config.endpoint, region=config.region)
         try:
             chosen = await _choose(image, store, request, context.clock.timeline())
-            return await _restore(context, request, caller, store, *chosen)
+            return await restore_from(store, *chosen)
         finally:
             await store.close()
     except points.NoSingleBackupError as error:
@@ -155,6 +158,7 @@ async def _continuous_backup(
 
 async def _restore(
     context: BrokerContext,
+    confirm: ConfirmSchemas,
     request: pb.RestoreTopicRequest,
     caller: Caller,
     store: ObjectStore,
@@ -177,7 +181,7 @@ async def _restore(
         check_restorable(cluster.image, creation)
         await _schema_changes(context, schemas, creation)
     else:
-        await _add_schemas(context, schemas, creation, caller)
+        await _add_schemas(context, confirm, schemas, creation, caller)
         write = ExecuteRequest(create_restored_topic=creation)
         await cluster.wait_for_version((await cluster.execute(write, caller=caller)).version)
     return pb.RestoreTopicResponse(
@@ -202,14 +206,26 @@ async def _schema_changes(
 
 
 async def _add_schemas(
-    context: BrokerContext, schemas: TopicSchemas, creation: CreateRestoredTopic, caller: Caller
+    context: BrokerContext,
+    confirm: ConfirmSchemas,
+    schemas: TopicSchemas,
+    creation: CreateRestoredTopic,
+    caller: Caller,
 ) -> None:
-    """If another change of the registry comes between two pieces, the rest is planned again."""
-    for _ in range(ATTEMPTS_MAX):
-        for change in await _schema_changes(context, schemas, creation):
+    """All brokers have the schemas before a subject or a restored record shows their ids. If
+    another change of the registry comes between two pieces, the rest is planned again."""
+
+    async def commit(changes: Iterable[ChangeSchemas]) -> bool:
+        for change in changes:
             write = ExecuteRequest(change_schemas=change)
             if (await context.cluster.execute(write, caller=caller)).stale_catalog:
-                break
-        else:
-            return
+                return False
+        return True
+
+    for _ in range(ATTEMPTS_MAX):
+        changes = await _schema_changes(context, schemas, creation)
+        if await commit(change for change in changes if change.schemas):
+            await confirm()
+            if await commit(change for change in changes if change.subjects):
+                return
     raise keeps_changing()

@@ -1,6 +1,6 @@
 """Finds and masks the keys and values that have a registered schema. No I/O."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -11,7 +11,6 @@ from millstream.record.schema_ids import (
     PREFIX_BYTES,
     VALUE_SCHEMA_HEADER,
     Framed,
-    SchemaKey,
     WireFormatError,
     unframe,
 )
@@ -56,42 +55,47 @@ class TypedPart(NamedTuple):
 class PartFinder:
     """Finds the parts in the batches of one task."""
 
-    def __init__(self, schemas: Schemas) -> None:
+    def __init__(self, schemas: Schemas, *, needs_unregistered: bool = False) -> None:
         self._schemas = schemas
+        self._needs_unregistered = needs_unregistered
         self._budget = TextBudget()
         #: The parts by their rows, the value first.
         self.parts: dict[int, list[TypedPart]] = {}
+        #: If they are needed, the rows that name an unregistered schema. A row has False if its
+        #: value may also be a number or a UUID. A key of that size is taken for one.
+        self.unregistered: dict[int, bool] = {}
 
-    def read(self, batches: Iterable[DecodedBatch]) -> frozenset[tuple[str, SchemaKey]]:
-        """Add the parts of some batches, and return their ``RewriteResult.unknown_schemas``. Raises
-        RegistryNeeded."""
-        unknown: set[tuple[str, SchemaKey]] = set()
+    def read(self, batches: Iterable[DecodedBatch]) -> None:
+        """Add the parts of some batches. Raises RegistryNeeded."""
         for batch in batches:
-            names = []
-            for name, column in (("value", batch.values), ("key", batch.keys)):
-                ids = _ids_in(column)
-                has_header = _HEADER_NAMES[name].encode() in batch.header_names.data
-                if has_header or any(map(self._schemas.decoder, ids)):
-                    names.append(name)
-                else:
-                    unknown.update((name, each) for each in ids)
+            names = [
+                name
+                for name, column in (("value", batch.values), ("key", batch.keys))
+                if _HEADER_NAMES[name].encode() in batch.header_names.data
+                or self._has_prefix(name, column)
+            ]
             if names:
-                unknown |= self._read_rows(batch, names)
-        return frozenset(unknown)
+                self._read_rows(batch, names)
 
-    def _read_rows(self, batch: DecodedBatch, names: list[str]) -> set[tuple[str, SchemaKey]]:
+    def _has_prefix(self, name: str, column: PackedStrings) -> bool:
+        if any(map(self._schemas.decoder, _ids_in(column))):
+            return True
+        ignored_sizes = BINARY_KEY_BYTES if name == "key" else ()
+        return self._needs_unregistered and bool(_ids_in(column, ignored_sizes))
+
+    def _read_rows(self, batch: DecodedBatch, names: list[str]) -> None:
         schemas = self._schemas
-        unknown = set()
         for row, record in enumerate(records_in(batch), batch.header.base_offset):
             headers = record.text_headers()
             for name in names:
-                data = getattr(record, name)
-                part = decode_part(data, headers, _HEADER_NAMES[name], schemas, self._budget)
-                if part.unknown is not None:
-                    unknown.add((name, part.unknown))
-                elif part.schema_id and (decoder := schemas.decoder(part.schema_id)):
-                    self.parts.setdefault(row, []).append(TypedPart(decoder, name, part.text))
-        return unknown
+                data, header = getattr(record, name), _HEADER_NAMES[name]
+                part = decode_part(data, headers, header, schemas, self._budget, name == "key")
+                if part.unknown is None:
+                    if part.schema_id and (decoder := schemas.decoder(part.schema_id)):
+                        self.parts.setdefault(row, []).append(TypedPart(decoder, name, part.text))
+                elif part.problem and self._needs_unregistered:
+                    is_certain = len(data) not in BINARY_KEY_BYTES or header in dict(headers)
+                    self.unregistered[row] = is_certain or self.unregistered.get(row, False)
 
 
 def masked_part(
@@ -171,13 +175,14 @@ def _has_masked_name(mask: RecordMask, decoder: Decoder) -> bool:
     return any(map(mask.finder.names.match, field_names(decoder)))
 
 
-def _ids_in(column: PackedStrings) -> set[int]:
+def _ids_in(column: PackedStrings, ignored_sizes: Sequence[int] = ()) -> set[int]:
     """Return the ids of the items that begin with a prefix. No schema has the id 0."""
     if b"\0" not in column.data:
         return set()
     bounds = np.append(0, np.frombuffer(column.ends, np.uint32))
     data = np.frombuffer(column.data, np.uint8)
-    starts = bounds[:-1][np.diff(bounds) >= PREFIX_BYTES]
+    sizes = np.diff(bounds)
+    starts = bounds[:-1][(sizes >= PREFIX_BYTES) & ~np.isin(sizes, ignored_sizes)]
     starts = starts[data[starts] == 0]
     ids = data[starts[:, None] + np.arange(1, PREFIX_BYTES)].view(">u4")
     return set(ids.ravel().tolist()) - {0}
