@@ -414,8 +414,11 @@ type AlertRule struct {
 	Findings []string `protobuf:"bytes,17,rep,name=findings,proto3" json:"findings,omitempty"`
 	// Only for HEALTH, and instead of `findings`: the codes not to watch.
 	IgnoredFindings []string `protobuf:"bytes,18,rep,name=ignored_findings,json=ignoredFindings,proto3" json:"ignored_findings,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double.
+	// It needs metadata version 17.
+	ExactAbove    string `protobuf:"bytes,19,opt,name=exact_above,json=exactAbove,proto3" json:"exact_above,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlertRule) Reset() {
@@ -574,6 +577,13 @@ func (x *AlertRule) GetIgnoredFindings() []string {
 	return nil
 }
 
+func (x *AlertRule) GetExactAbove() string {
+	if x != nil {
+		return x.ExactAbove
+	}
+	return ""
+}
+
 // A stored rule with its state.
 type Alert struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -726,7 +736,9 @@ type AlertStatus struct {
 	// at which the condition began to hold. A long list is cut.
 	Pending []*AlertFiring `protobuf:"bytes,10,rep,name=pending,proto3" json:"pending,omitempty"`
 	// The number of these groups.
-	PendingTotal  uint32 `protobuf:"varint,11,opt,name=pending_total,json=pendingTotal,proto3" json:"pending_total,omitempty"`
+	PendingTotal uint32 `protobuf:"varint,11,opt,name=pending_total,json=pendingTotal,proto3" json:"pending_total,omitempty"`
+	// `value` in plain decimal notation, if the double may lack some of its digits.
+	ExactValue    string `protobuf:"bytes,12,opt,name=exact_value,json=exactValue,proto3" json:"exact_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -838,6 +850,13 @@ func (x *AlertStatus) GetPendingTotal() uint32 {
 	return 0
 }
 
+func (x *AlertStatus) GetExactValue() string {
+	if x != nil {
+		return x.ExactValue
+	}
+	return ""
+}
+
 // A period in which a rule fires for one group.
 type AlertFiring struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -858,7 +877,9 @@ type AlertFiring struct {
 	// The end of that search. Zero: it has no end.
 	LinesUntilMs int64 `protobuf:"varint,7,opt,name=lines_until_ms,json=linesUntilMs,proto3" json:"lines_until_ms,omitempty"`
 	// Only for rules on consumers and health, which have no lines: a sentence for people about the current state.
-	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	// As in `AlertStatus`.
+	ExactValue    string `protobuf:"bytes,9,opt,name=exact_value,json=exactValue,proto3" json:"exact_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -945,6 +966,13 @@ func (x *AlertFiring) GetLinesUntilMs() int64 {
 func (x *AlertFiring) GetMessage() string {
 	if x != nil {
 		return x.Message
+	}
+	return ""
+}
+
+func (x *AlertFiring) GetExactValue() string {
+	if x != nil {
+		return x.ExactValue
 	}
 	return ""
 }
@@ -1885,9 +1913,11 @@ type TestAlertRuleResponse struct {
 	// Sentences for people about probable mistakes, and about lines that the test could not count. Always show them.
 	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Options with which the rule would have fired far less often. Unset: the rule does not flap.
-	Suggestion    *AlertSuggestion `protobuf:"bytes,8,opt,name=suggestion,proto3" json:"suggestion,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Suggestion *AlertSuggestion `protobuf:"bytes,8,opt,name=suggestion,proto3" json:"suggestion,omitempty"`
+	// `peak_value` in plain decimal notation, if the double may lack some of its digits.
+	ExactPeakValue string `protobuf:"bytes,9,opt,name=exact_peak_value,json=exactPeakValue,proto3" json:"exact_peak_value,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TestAlertRuleResponse) Reset() {
@@ -1974,6 +2004,13 @@ func (x *TestAlertRuleResponse) GetSuggestion() *AlertSuggestion {
 		return x.Suggestion
 	}
 	return nil
+}
+
+func (x *TestAlertRuleResponse) GetExactPeakValue() string {
+	if x != nil {
+		return x.ExactPeakValue
+	}
+	return ""
 }
 
 // Options that keep a rule from firing and resolving repeatedly.
@@ -2196,7 +2233,9 @@ type AlertEvent struct {
 	// `AlertRule.kind` at the time. Unspecified: the rule watched lines.
 	RuleKind AlertKind `protobuf:"varint,16,opt,name=rule_kind,json=ruleKind,proto3,enum=millstream.v1.AlertKind" json:"rule_kind,omitempty"`
 	// `AlertRule.group_ids` at the time.
-	GroupIds      []string `protobuf:"bytes,17,rep,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
+	GroupIds []string `protobuf:"bytes,17,rep,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
+	// As in `AlertStatus`.
+	ExactValue    string `protobuf:"bytes,18,opt,name=exact_value,json=exactValue,proto3" json:"exact_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2348,6 +2387,13 @@ func (x *AlertEvent) GetGroupIds() []string {
 		return x.GroupIds
 	}
 	return nil
+}
+
+func (x *AlertEvent) GetExactValue() string {
+	if x != nil {
+		return x.ExactValue
+	}
+	return ""
 }
 
 // The position of a line.
@@ -2696,7 +2742,7 @@ var File_millstream_v1_alert_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\n" +
-	"!millstream/v1/alert_service.proto\x12\rmillstream.v1\"\x85\x05\n" +
+	"!millstream/v1/alert_service.proto\x12\rmillstream.v1\"\xa6\x05\n" +
 	"\tAlertRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x14\n" +
@@ -2717,7 +2763,9 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\tremind_ms\x18\x0f \x01(\x04R\bremindMs\x12\x1b\n" +
 	"\tgroup_ids\x18\x10 \x03(\tR\bgroupIds\x12\x1a\n" +
 	"\bfindings\x18\x11 \x03(\tR\bfindings\x12)\n" +
-	"\x10ignored_findings\x18\x12 \x03(\tR\x0fignoredFindings\x1a9\n" +
+	"\x10ignored_findings\x18\x12 \x03(\tR\x0fignoredFindings\x12\x1f\n" +
+	"\vexact_above\x18\x13 \x01(\tR\n" +
+	"exactAbove\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd4\x02\n" +
@@ -2735,7 +2783,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x06status\x18\b \x01(\v2\x1a.millstream.v1.AlertStatusR\x06status\x12\x1a\n" +
 	"\beditable\x18\t \x01(\bR\beditable\x12\x1a\n" +
 	"\brevision\x18\n" +
-	" \x01(\x04R\brevision\"\xac\x03\n" +
+	" \x01(\x04R\brevision\"\xcd\x03\n" +
 	"\vAlertStatus\x12/\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x19.millstream.v1.AlertStateR\x05state\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\x01H\x00R\x05value\x88\x01\x01\x12\x19\n" +
@@ -2748,8 +2796,10 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x0edelivery_error\x18\t \x01(\tR\rdeliveryError\x124\n" +
 	"\apending\x18\n" +
 	" \x03(\v2\x1a.millstream.v1.AlertFiringR\apending\x12#\n" +
-	"\rpending_total\x18\v \x01(\rR\fpendingTotalB\b\n" +
-	"\x06_value\"\xcc\x02\n" +
+	"\rpending_total\x18\v \x01(\rR\fpendingTotal\x12\x1f\n" +
+	"\vexact_value\x18\f \x01(\tR\n" +
+	"exactValueB\b\n" +
+	"\x06_value\"\xed\x02\n" +
 	"\vAlertFiring\x12;\n" +
 	"\x05group\x18\x01 \x03(\v2%.millstream.v1.AlertFiring.GroupEntryR\x05group\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value\x12\x19\n" +
@@ -2758,7 +2808,9 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x05query\x18\x05 \x01(\tR\x05query\x12$\n" +
 	"\x0elines_since_ms\x18\x06 \x01(\x03R\flinesSinceMs\x12$\n" +
 	"\x0elines_until_ms\x18\a \x01(\x03R\flinesUntilMs\x12\x18\n" +
-	"\amessage\x18\b \x01(\tR\amessage\x1a8\n" +
+	"\amessage\x18\b \x01(\tR\amessage\x12\x1f\n" +
+	"\vexact_value\x18\t \x01(\tR\n" +
+	"exactValue\x1a8\n" +
 	"\n" +
 	"GroupEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -2835,7 +2887,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x18.millstream.v1.AlertRuleH\x00R\x04rule\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x04 \x01(\tR\x05untilB\t\n" +
-	"\asubject\"\xd0\x02\n" +
+	"\asubject\"\xfa\x02\n" +
 	"\x15TestAlertRuleResponse\x124\n" +
 	"\afirings\x18\x01 \x03(\v2\x1a.millstream.v1.AlertFiringR\afirings\x12#\n" +
 	"\rfirings_total\x18\x02 \x01(\rR\ffiringsTotal\x12\x19\n" +
@@ -2847,7 +2899,8 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12>\n" +
 	"\n" +
 	"suggestion\x18\b \x01(\v2\x1e.millstream.v1.AlertSuggestionR\n" +
-	"suggestionB\r\n" +
+	"suggestion\x12(\n" +
+	"\x10exact_peak_value\x18\t \x01(\tR\x0eexactPeakValueB\r\n" +
 	"\v_peak_value\"s\n" +
 	"\x0fAlertSuggestion\x12\x15\n" +
 	"\x06for_ms\x18\x01 \x01(\x04R\x05forMs\x12$\n" +
@@ -2859,7 +2912,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"r\n" +
 	"\x18ListAlertHistoryResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.millstream.v1.AlertEventR\x06events\x12#\n" +
-	"\rlimit_reached\x18\x02 \x01(\bR\flimitReached\"\xfe\x04\n" +
+	"\rlimit_reached\x18\x02 \x01(\bR\flimitReached\"\x9f\x05\n" +
 	"\n" +
 	"AlertEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -2879,7 +2932,9 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x0elines_since_ms\x18\x0e \x01(\x03R\flinesSinceMs\x12$\n" +
 	"\x0elines_until_ms\x18\x0f \x01(\x03R\flinesUntilMs\x125\n" +
 	"\trule_kind\x18\x10 \x01(\x0e2\x18.millstream.v1.AlertKindR\bruleKind\x12\x1b\n" +
-	"\tgroup_ids\x18\x11 \x03(\tR\bgroupIds\x1a8\n" +
+	"\tgroup_ids\x18\x11 \x03(\tR\bgroupIds\x12\x1f\n" +
+	"\vexact_value\x18\x12 \x01(\tR\n" +
+	"exactValue\x1a8\n" +
 	"\n" +
 	"GroupEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -1245,7 +1245,7 @@ func (x *SearchCount) GetEmptyTexts() []uint32 {
 	return nil
 }
 
-// A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Every element of an array
+// A statistic of one group. A value is a number if it is finite, and a query such as `field>=0` compares it as one. Every element of an array
 // is a value. A percentile is the smallest value that at least this share of the values do not exceed.
 type SearchStatistic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

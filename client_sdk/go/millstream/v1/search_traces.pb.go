@@ -184,7 +184,7 @@ type TraceRow struct {
 	WaitedNs *uint64 `protobuf:"varint,13,opt,name=waited_ns,json=waitedNs,proto3,oneof" json:"waited_ns,omitempty"`
 	// For a consumer's span: the number of the attempt, from 1. Zero if unknown.
 	Attempt uint32 `protobuf:"varint,14,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// The row is the slowest step: it has the largest `self_ns`, or the largest duration in a request without spans.
+	// The row is the slowest step: it has the largest `self_ns` or the longest wait, or the largest duration in a request without spans.
 	IsSlowest bool `protobuf:"varint,15,opt,name=is_slowest,json=isSlowest,proto3" json:"is_slowest,omitempty"`
 	// Topic of the stored line, which a search with `SearchRequest.offsets` returns. Empty for a missing span.
 	Topic string `protobuf:"bytes,16,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -203,7 +203,9 @@ type TraceRow struct {
 	// Likewise, the number of further links.
 	OmittedLinks uint32 `protobuf:"varint,23,opt,name=omitted_links,json=omittedLinks,proto3" json:"omitted_links,omitempty"`
 	// The number of spans whose nearest shown ancestor is this row, and that a large trace omits. `self_ns` excludes their time.
-	OmittedSpans  uint32 `protobuf:"varint,24,opt,name=omitted_spans,json=omittedSpans,proto3" json:"omitted_spans,omitempty"`
+	OmittedSpans uint32 `protobuf:"varint,24,opt,name=omitted_spans,json=omittedSpans,proto3" json:"omitted_spans,omitempty"`
+	// With `is_slowest`: the slow part is the wait before the span, `waited_ns`, and not its own time.
+	IsWaitSlowest bool `protobuf:"varint,25,opt,name=is_wait_slowest,json=isWaitSlowest,proto3" json:"is_wait_slowest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +406,13 @@ func (x *TraceRow) GetOmittedSpans() uint32 {
 		return x.OmittedSpans
 	}
 	return 0
+}
+
+func (x *TraceRow) GetIsWaitSlowest() bool {
+	if x != nil {
+		return x.IsWaitSlowest
+	}
+	return false
 }
 
 // A moment within a span, such as a retry or an exception.
@@ -652,7 +661,7 @@ const file_millstream_v1_search_traces_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
-	"\x05until\x18\x04 \x01(\tR\x05until\"\xa4\x06\n" +
+	"\x05until\x18\x04 \x01(\tR\x05until\"\xcc\x06\n" +
 	"\bTraceRow\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.millstream.v1.TraceRowKindR\x04kind\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x17\n" +
@@ -680,7 +689,8 @@ const file_millstream_v1_search_traces_proto_rawDesc = "" +
 	"\x05links\x18\x15 \x03(\v2\x18.millstream.v1.TraceLinkR\x05links\x12%\n" +
 	"\x0eomitted_events\x18\x16 \x01(\rR\romittedEvents\x12#\n" +
 	"\romitted_links\x18\x17 \x01(\rR\fomittedLinks\x12#\n" +
-	"\romitted_spans\x18\x18 \x01(\rR\fomittedSpansB\x0e\n" +
+	"\romitted_spans\x18\x18 \x01(\rR\fomittedSpans\x12&\n" +
+	"\x0fis_wait_slowest\x18\x19 \x01(\bR\risWaitSlowestB\x0e\n" +
 	"\f_duration_nsB\f\n" +
 	"\n" +
 	"_waited_ns\"Q\n" +
