@@ -15,7 +15,10 @@ from millstream_server.alerts.delivery.payloads.text import subjects, title
 # A mention, a link with a label that hides its target, or an escape that Slack would decode.
 _SLACK_CONTROL = re.compile(r"<(?=[!@#]|[^<>|]*\|[^>]*>)|&(?=amp;|lt;|gt;)")
 _SLACK_ESCAPES = {"<": "&lt;", "&": "&amp;"}
-_MENTION_OR_LINK = re.compile(r"[@<]|\]\(|://|```")
+# The notation of patterns is neither: "A @ f < B @ g", "<*>", and a route's "<int:id>".
+_MENTION_OR_LINK = re.compile(
+    r"@(?! )|<(?! [^|]*$|\*>|(?:int|str|slug|uuid|path):\w+>)|\]\(|://|```"
+)
 _UNSAFE_IN_HEADLINE = re.compile(r"[`@]|<[!#]")
 
 

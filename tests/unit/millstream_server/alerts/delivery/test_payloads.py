@@ -56,6 +56,8 @@ def test_labels_keep_the_values_that_routes_match_and_the_description_is_exact()
     ("summary", "forwarded"),
     [
         ("p95(http.duration_ms) is 7", "p95(http.duration_ms) is 7"),
+        *((text, text) for text in ("A @ f (a.py) < B @ g", "Error: <*>", "GET a/<int:order>")),
+        ("such as <*> @all", "```\nsuch as <*> @all\n```"),
         ("such as @all, <!here>", "```\nsuch as @all, &lt;!here>\n```"),
     ],
 )
