@@ -261,6 +261,7 @@ def _pattern_row(pattern: LogPattern) -> dict[str, Any]:
             "occurrences": problem.occurrences,
             "place": shortened(problem.place or "", _TEXT_BYTES_MAX),
             "versions": [*problem.versions, *["…"] * problem.has_more_versions],
+            "services": [*problem.services, *["…"] * problem.has_more_services],
             "trace_id": problem.trace_id,
             "consequences": [
                 [shortened(each.template, _TEXT_BYTES_MAX), each.count] for each in shown

@@ -55,6 +55,9 @@ class Problem:
     #: Up to 10 versions of the service, the most recently seen first.
     versions: tuple[str, ...]
     has_more_versions: bool
+    #: Up to 50 services, the most recently seen first.
+    services: tuple[str, ...]
+    has_more_services: bool
     #: The trace ID of the pattern's example, which is its latest line that has one.
     trace_id: str | None
     #: The other errors that it explains in the same traces, the most frequent first.
@@ -242,6 +245,8 @@ def _problem_from_proto(pattern: pb.LogPattern) -> Problem:
         occurrences=problem.occurrences,
         versions=tuple(problem.versions),
         has_more_versions=problem.has_more_versions,
+        services=tuple(problem.services),
+        has_more_services=problem.has_more_services,
         trace_id=pattern.example.trace_id or None,
         consequences=tuple(
             ProblemConsequence(each.template, each.level, each.count, each.query)

@@ -200,6 +200,8 @@ class Problem(_message.Message):
     VERSIONS_FIELD_NUMBER: _builtins.int
     HAS_MORE_VERSIONS_FIELD_NUMBER: _builtins.int
     CONSEQUENCES_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    HAS_MORE_SERVICES_FIELD_NUMBER: _builtins.int
     exception_type: _builtins.str
     """The type of the exception, such as `KeyError`. Empty without an exception."""
     place: _builtins.str
@@ -210,6 +212,8 @@ class Problem(_message.Message):
     """The number of distinct trace IDs, plus the number of lines without one. A line and the span of its request count once."""
     has_more_versions: _builtins.bool
     """The problem occurred in further versions."""
+    has_more_services: _builtins.bool
+    """The problem occurred in further services."""
     @_builtins.property
     def versions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The versions of the service in which the problem occurred, the most recently seen first. At most 10."""
@@ -217,6 +221,10 @@ class Problem(_message.Message):
     @_builtins.property
     def consequences(self) -> _containers.RepeatedCompositeFieldContainer[Global___Consequence]:
         """The other errors of the same traces that have no exception, or report the same one less completely. The most frequent comes first."""
+
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The services in which the problem occurred, the most recently seen first. At most 50."""
 
     def __init__(
         self,
@@ -227,10 +235,12 @@ class Problem(_message.Message):
         versions: _abc.Iterable[_builtins.str] | None = ...,
         has_more_versions: _builtins.bool = ...,
         consequences: _abc.Iterable[Global___Consequence] | None = ...,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+        has_more_services: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["consequences", b"consequences", "exception_type", b"exception_type", "has_more_versions", b"has_more_versions", "occurrences", b"occurrences", "place", b"place", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consequences", b"consequences", "exception_type", b"exception_type", "has_more_services", b"has_more_services", "has_more_versions", b"has_more_versions", "occurrences", b"occurrences", "place", b"place", "services", b"services", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1289,7 +1289,7 @@ class SignatureCounting(_message.Message):
     for_problems: _builtins.bool
     """Return only errors, with `SignatureCount.errors` and the trace IDs of the examples. Version 0.6.0 ignores it."""
     accepts_folders: _builtins.bool
-    """Whether an exception's frames may have folders, as in `post (orders/views.py)`. This needs metadata version 17."""
+    """Whether an exception may have folders and details, as in `HTTPError [4xx] @ post (orders/views.py)`. This needs metadata version 17."""
     @_builtins.property
     def offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """If there are any, only the lines at these offsets count."""
@@ -1423,10 +1423,13 @@ class ErrorRun(_message.Message):
     OFFSETS_FIELD_NUMBER: _builtins.int
     TRACES_FIELD_NUMBER: _builtins.int
     DURATIONS_MS_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     """The version of the service. Empty if it is unknown, or not among the signature's most recent ones."""
     kind: Global___ErrorKind.ValueType
     """The kind of the lines."""
+    service: _builtins.str
+    """The name of the service. Empty if it is unknown, or not among the signature's most recent ones."""
     @_builtins.property
     def times_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The timestamp."""
@@ -1452,10 +1455,11 @@ class ErrorRun(_message.Message):
         offsets: _abc.Iterable[_builtins.int] | None = ...,
         traces: _abc.Iterable[_builtins.int] | None = ...,
         durations_ms: _abc.Iterable[_builtins.int] | None = ...,
+        service: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["durations_ms", b"durations_ms", "kind", b"kind", "offsets", b"offsets", "times_ms", b"times_ms", "traces", b"traces", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["durations_ms", b"durations_ms", "kind", b"kind", "offsets", b"offsets", "service", b"service", "times_ms", b"times_ms", "traces", b"traces", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,9 +25,10 @@ from millstream_server.logs.patterns.causes import (
     is_failed_response,
     is_message,
     kind_of,
+    precedence,
 )
 from millstream_server.logs.patterns.novelty import without_names
-from millstream_server.logs.patterns.problems import MAY_BE_ERROR, problem_of
+from millstream_server.logs.patterns.problems import MAY_BE_ERROR, problem_of, reports_response
 from millstream_server.logs.patterns.signatures import STATUS, Signature
 from millstream_server.search.standing.windows.model import (
     SAMPLES_MAX,
@@ -142,23 +143,46 @@ class FailedRequests:
     def unexplained(self, found: list[Occurrence]) -> list[Occurrence]:
         """Return the occurrences of one error that are not consequences of an exception."""
         own = [each for each in found if self._exception_behind(each) is None]
-        return self._despite_cut(own, found)
+        return self.despite_cut(own, found)
+
+    def without_cause(self, found: list[Occurrence]) -> list[Occurrence]:
+        """Like ``unexplained``, for a former consequence. Any more telling error explains it,
+        except a message that has also occurred alone, which a request can thus survive."""
+        own = [
+            each
+            for each in found
+            if self._exception_behind(each) is None
+            and all(other.problem in self._lone_messages for other in self.more_telling(each))
+        ]
+        return self.despite_cut(own, found)
+
+    @cached_property
+    def _lone_messages(self) -> set[Signature]:
+        return {
+            first.problem
+            for first, *others in self._by_trace.values()
+            if first.group.first_ms in self._inner_ms
+            and is_message(first.error)
+            and all(other.problem == first.problem for other in others)
+        }
 
     def unexplained_by_known(self, found: list[Occurrence]) -> list[Occurrence]:
         """Like ``unexplained``, for a new error whose traces have only known exceptions.
 
         The program may handle such an exception, which then must not hide a new failure. It
-        therefore explains no message and no exception, and a span or an access line only with
-        evidence that it is fatal."""
+        therefore explains no message, the report of a 5xx status only if it has ended a server's
+        span, and a span or an access line only with evidence that it is fatal."""
         first_ms = min((each.group.first_ms for each in found), default=0)
-        own = [
-            each
-            for each in found
-            if each.problem.is_exception
-            or is_message(each.error)
-            or not self._has_fatal_exception(each.trace_id, first_ms)
-        ]
-        return self._despite_cut(own, found)
+
+        def is_explained(each: Occurrence) -> bool:
+            if each.problem.is_exception:
+                return reports_response(each.problem) and any(
+                    cause.error.kind == ERROR_KIND_SERVER_SPAN
+                    for cause in self.possible_causes(each)
+                )
+            return not is_message(each.error) and self._has_fatal_exception(each.trace_id, first_ms)
+
+        return self.despite_cut([each for each in found if not is_explained(each)], found)
 
     def _has_fatal_exception(self, trace_id: str | None, before_ms: int) -> bool:
         """True if a trace has an exception that no request is known to have survived, and that has
@@ -188,10 +212,11 @@ class FailedRequests:
                     survived.add(problem)
         return {each: sorted(times) for each, times in failures_ms.items() if each not in survived}
 
-    def _despite_cut(self, own: list[Occurrence], found: list[Occurrence]) -> list[Occurrence]:
+    def despite_cut(self, own: list[Occurrence], found: list[Occurrence]) -> list[Occurrence]:
         """If traces were cut, the consequences among an error's occurrences stand for the others
-        that have a trace ID, provided that there are enough exceptions."""
-        if self._is_cut and len(own) < len(found) <= _CUT_RATIO_MAX * self._exceptions_total:
+        that have a trace ID, provided that there are enough causes."""
+        causes = max(self._exceptions_total, len(found) - len(own))
+        if self._is_cut and len(own) < len(found) <= _CUT_RATIO_MAX * causes:
             return [each for each in own if each.trace_id is None]
         return own
 
@@ -202,6 +227,13 @@ class FailedRequests:
         for other in self._by_trace.get(occurrence.trace_id, ()):
             is_stronger = other.problem.is_exception and not occurrence.problem.is_exception
             if other.problem == cause or is_stronger:
+                yield other
+
+    def more_telling(self, occurrence: Occurrence) -> Iterator[Occurrence]:
+        """Yield the errors without an exception that precede an occurrence in its trace."""
+        for other in self._by_trace.get(occurrence.trace_id, ()):
+            is_rival = not other.problem.is_exception and other.problem != occurrence.problem
+            if is_rival and precedence(other.error) < precedence(occurrence.error):
                 yield other
 
     def of_same_failure(self, occurrences: Iterable[Occurrence]) -> Iterator[Occurrence]:

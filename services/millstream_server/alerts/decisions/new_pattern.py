@@ -7,7 +7,7 @@ lines of the baseline.
 
 A new error with a trace ID first waits for the other errors of its request:
 
-    new --> waiting --a line that no exception in its trace explains--> firing
+    new --> waiting --a line that no other error of its trace explains--> firing
     waiting --all its lines are explained--> consequence --a line that is not--> waiting
 
 Waiting patterns and consequences are stored in ``RuleState.undecided``, and do not count as known.
@@ -35,7 +35,7 @@ from millstream_server.alerts.decisions.failed_requests import (
 from millstream_server.alerts.decisions.former_keys import follow_former_keys
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.state import Alert, RuleState, WaitingError
-from millstream_server.logs.patterns.causes import TraceError, is_message, precedence
+from millstream_server.logs.patterns.causes import is_message
 from millstream_server.logs.patterns.novelty import recognize
 from millstream_server.logs.patterns.problems import reports_response
 from millstream_server.logs.patterns.signatures import Signature
@@ -49,8 +49,7 @@ from millstream_server.search.standing.windows.model import (
 
 #: How long an error waits for the others of its request. OpenTelemetry exports every five seconds.
 WAIT_MS = 10_000
-#: How long an error that seems to have no exception waits while the traces are incomplete, or while
-#: a more telling error of its request is waiting.
+#: How long an error that seems to have no exception waits while the traces are incomplete.
 PATIENCE_MS = 30_000
 #: The most consequences that a notification lists.
 CONSEQUENCES_MAX = 5
@@ -235,28 +234,27 @@ class NewPatternCondition(RuleCondition):
                 notifying = self._end_wait(key, waiting, requests, end_ms)
                 if notifying is not None:
                     due[key] = waiting, notifying
-        for key in sorted(due, key=lambda key: self._precedence(key, *due[key])):
-            waiting, own = due[key]
+        for key, (waiting, own) in due.items():
             signature = self.signatures.get(key)
-            is_new = key in undecided and not (signature and self.knows(signature))
+            is_new = not (signature and self.knows(signature))
             self._make_known(key, signature)
             if is_new:
                 alert = verdict.fired[key] = _alert_after(waiting, values, window)
                 if own and not alert.exception:  # Its other lines may be consequences.
                     alert.samples = requests.newest_lines(own)
-                listed = self._take_consequences(alert, requests.of_same_failure(own))
+                listed = self._listed(requests.of_same_failure(own))
                 lines = (line for each in listed for line in requests.newest_lines([each])[:1])
                 alert.consequences = tuple(sorted(lines))
 
     def _check_consequences(
         self, values: RuleValues, requests: FailedRequests, since_ms: int, end_ms: int
     ) -> None:
-        """Let a former consequence wait again if no exception explains one of its new lines."""
+        """Let a former consequence wait again if nothing explains one of its new lines."""
         undecided = self._state.undecided
         for key in self._recurred.keys() & undecided.keys():
             judged = self._recurred[key]
             found = requests.occurrences(signature_in(judged.groups[key]), since_ms)
-            if (own := requests.unexplained(found)) or not found:
+            if (own := requests.without_cause(found)) or not found:
                 alert = _alert_for(values, judged, key)
                 first_ms = max(_first_ms(own), since_ms)
                 undecided[key] = WaitingError(alert, first_ms, end_ms, was_consequence=True)
@@ -274,21 +272,29 @@ class NewPatternCondition(RuleCondition):
         found = requests.occurrences(signature, waiting.first_ms) if signature else []
         is_exception = bool(waiting.alert.exception)
         is_bug = is_exception and not (signature and reports_response(signature))
-        if is_bug or waiting.was_consequence or self._has_new_exception(found, requests):
+        if waiting.was_consequence:
+            own = requests.without_cause(found)
+        elif is_bug or self._has_new_exception(found, requests):
             own = requests.unexplained(found)
         else:
             own = requests.unexplained_by_known(found)
+        unreported = [
+            each
+            for each in own
+            if not any(self._reports(other, each) for other in requests.more_telling(each))
+        ]
+        own = requests.despite_cut(unreported, own)
         if found and not own:
             undecided[key] = None
             return None
-        if any(self._covers(o, each) for each in own for o in requests.of_same_failure([each])):
+        if any(self._has_replaced(each, waiting, requests) for each in own):
             self._make_known(key, signature)
             return None
         is_untraced = any(each.trace_id is None for each in own)
         # A line without a trace ID may share its exception with a span that has yet to arrive.
         if self.is_ending or (is_untraced and not (is_exception and requests.has_traces)):
             return own
-        is_doubtful = not is_exception and (requests.is_incomplete or self._awaits(own, requests))
+        is_doubtful = not is_exception and requests.is_incomplete
         if end_ms - waiting.since_ms < (PATIENCE_MS if is_doubtful else WAIT_MS):
             return None
         if _first_ms(own) >= waiting.since_ms:  # These later requests have yet to wait.
@@ -296,30 +302,32 @@ class NewPatternCondition(RuleCondition):
             return None
         return own
 
-    def _precedence(
-        self, key: Key, waiting: WaitingError, own: list[Occurrence]
-    ) -> tuple[int, int, Signature]:
-        """Of the errors of one request, the most telling one notifies, and lists the others."""
-        signature = self.signatures.get(key, Signature("", waiting.alert.exception))
-        errors = [each.error for each in own] or [TraceError(signature, waiting.first_ms)]
-        return min(map(precedence, errors))
-
     def _has_new_exception(self, found: list[Occurrence], requests: FailedRequests) -> bool:
         """True if an exception notifies for one of the requests in which an error has occurred."""
         return any(
-            self._state.undecided.get(other.pattern) or self._covers(other, each)
+            self._reports(other, each)
             for each in found
             for other in requests.possible_causes(each)
             if other.problem.is_exception
         )
 
-    def _awaits(self, own: list[Occurrence], requests: FailedRequests) -> bool:
-        """True if each request of an error has a more telling one, which is still waiting."""
-        undecided = self._state.undecided
-        return bool(own) and all(
-            any(undecided.get(other.pattern) for other in requests.possible_causes(each))
-            for each in own
-        )
+    def _reports(self, other: Occurrence, own: Occurrence) -> bool:
+        """True if another error in the same trace reports an occurrence, or is waiting to."""
+        return bool(self._state.undecided.get(other.pattern)) or self._covers(other, own)
+
+    def _has_replaced(
+        self, own: Occurrence, waiting: WaitingError, requests: FailedRequests
+    ) -> bool:
+        """True if an error has arrived too late, so that another one has notified for its request.
+        An alert without an exception has fired for some other request, unless it has waited for
+        this one in vain."""
+        for other in requests.of_same_failure([own]):
+            if self._covers(other, own):
+                fired_ms = self._state.alerts[other.pattern].since_ms
+                has_waited = other.group.first_ms + WAIT_MS <= fired_ms < waiting.since_ms
+                if has_waited or other.problem.is_exception:
+                    return True
+        return False
 
     def _covers(self, other: Occurrence, own: Occurrence) -> bool:
         """True if the alert of another error in the same trace has already reported an occurrence.
@@ -334,17 +342,12 @@ class NewPatternCondition(RuleCondition):
             return other.problem.is_exception and not is_weaker
         return not is_message(own.error) or own.group.first_ms < alert.since_ms
 
-    def _take_consequences(self, alert: Alert, others: Iterable[Occurrence]) -> list[Occurrence]:
-        """Return the errors that a firing lists, the new ones first. Without an exception, they are
-        one failure, and become known. Otherwise, they still notify if they occur alone."""
+    def _listed(self, others: Iterable[Occurrence]) -> list[Occurrence]:
+        """Return the errors that a firing lists as its consequences, the new ones first."""
         undecided = self._state.undecided
         by_time = sorted(others, key=lambda other: other.group.first_ms)
         newest = {other.problem: other for other in by_time}.values()
-        listed = sorted(newest, key=lambda other: other.pattern not in undecided)[:CONSEQUENCES_MAX]
-        for other in listed:
-            if other.pattern in undecided and not alert.exception:
-                self._make_known(other.pattern, signature_in(other.group))
-        return listed
+        return sorted(newest, key=lambda other: other.pattern not in undecided)[:CONSEQUENCES_MAX]
 
     def _make_known(self, key: Key, signature: Signature | None) -> None:
         self._state.undecided.pop(key, None)

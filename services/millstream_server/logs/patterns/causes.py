@@ -74,7 +74,7 @@ def causes_among(errors: Iterable[TraceError]) -> dict[Signature, Signature]:
     """Return the problem that explains each pattern of a trace, which may be the pattern itself.
 
     An exception is a problem, unless another one reports the same failure more completely, or it
-    only reports the response of another service. The first problem by ``precedence`` explains such
+    only reports a 5xx status of another service. The first problem by ``precedence`` explains such
     reports, and the errors without an exception. A trace without such a problem has a single one:
     its most telling error.
     """

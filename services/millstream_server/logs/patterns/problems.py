@@ -1,24 +1,15 @@
 """Decides which errors are the same problem. A *problem* is a pattern of errors."""
 
-import re
 from collections.abc import Iterable
 
 from millstream_server.logs.fields.exceptions import ParsedException
+from millstream_server.logs.patterns.details import SERVER_ERROR
 from millstream_server.logs.patterns.signatures import Signature
 
 #: The query for the lines that may be errors. Unlike ``level>=error``, it includes the lines
 #: without a level, which are errors if they have an exception.
 MAY_BE_ERROR = "NOT level<error"
 _LEVEL_OF_EXCEPTIONS = "ERROR"
-# The exceptions that clients of HTTP and gRPC raise for an error response. Other packages have an
-# HTTPError that a server raises itself. Java has a nested class for each status.
-_RESPONSE_EXCEPTION = re.compile(
-    r"(?:requests\.exceptions\.|urllib\.error\.)?HTTPError"
-    r"|grpc\.[\w.]*(?:RpcError|Rendezvous)|io\.grpc\.Status(?:Runtime)?Exception"
-    r"|Grpc\.Core\.RpcException|System\.Net\.Http\.HttpRequestException"
-    r"|(?:[\w.]+\.)?(?:HTTPStatusError|ClientResponseError|AxiosError|HttpServerErrorException"
-    r"|WebClientResponseException|FeignException)(?:\$\w+)?"
-)
 
 
 def problem_of(signature: Signature) -> Signature:
@@ -33,8 +24,9 @@ def problem_of(signature: Signature) -> Signature:
 
 
 def reports_response(problem: Signature) -> bool:
-    """True for an exception whose root cause is only the error response of another service."""
-    return any(_RESPONSE_EXCEPTION.fullmatch(root.type) for root in problem.exceptions[-1:])
+    """True for an exception whose root cause is only that another service has responded with a
+    server error. An exception in that service causes no other status."""
+    return any(root.message == SERVER_ERROR for root in problem.exceptions[-1:])
 
 
 def original_of(problem: Signature, in_trace: Iterable[Signature]) -> Signature:
@@ -66,4 +58,4 @@ def _is_same_exception(one: ParsedException, other: ParsedException) -> bool:
     """A stack trace ends where its exception was caught, so it may lack the caller."""
     if one.caller and other.caller:
         return one == other
-    return (one.type, one.frame) == (other.type, other.frame)
+    return one._replace(caller="") == other._replace(caller="")

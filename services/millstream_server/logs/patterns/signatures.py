@@ -22,7 +22,9 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.fields.places import Occurrence
 from millstream_server.logs.fields.precedence import first_text
 from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.formats.text import visible_text
+from millstream_server.logs.patterns.details import detail_of, is_endpoint
 from millstream_server.logs.patterns.generalizing import TEXT_LENGTH_MAX, generalized, one_line
 
 #: These fields continue a message, which is often just "request failed".
@@ -40,6 +42,8 @@ _DETAIL_KEYS = {"attributes", "extra", MESSAGE}.union(
 # No generalized message contains this.
 _AT = " @ "
 _CAUSED_BY = " < "
+# The type of an exception and its detail, as in "HTTPError [5xx]".
+_DETAILED = re.compile(rf"(?:^|(?<={_CAUSED_BY}))(\S++) \[(.+?)\](?={_AT}|{_CAUSED_BY}|$)")
 _LEVEL_NAMES = [names[0].upper() for names in LEVELS]
 _ERROR_LEVELS = _LEVEL_NAMES[_LEVEL_NAMES.index("ERROR") :]
 # Compilers and bundlers number the names that they generate.
@@ -70,10 +74,22 @@ class Signature(NamedTuple):
 
     @property
     def exceptions(self) -> list[ParsedException]:
-        """The exception and its root cause, if the text has one, without their messages."""
-        chain = (raised.split(_AT) for raised in self.text.split(_CAUSED_BY))
-        padded = ([*parts, "", ""] for parts in chain if self.is_exception)
-        return [ParsedException(name, "", frame, caller) for name, frame, caller, *_ in padded]
+        """The exception and its root cause, if the text has one. Their messages are details."""
+        chain = []
+        for raised in self.text.split(_CAUSED_BY) if self.is_exception else ():
+            name, frame, caller, *_ = *raised.split(_AT), "", ""
+            name, _, detail = name.partition(" [")
+            chain.append(ParsedException(name, detail[:-1], frame, caller))
+        return chain
+
+    @property
+    def place(self) -> str:
+        """The place of an exception in the code, preferably in that of the application."""
+        places = (
+            each.message if is_endpoint(each.message) else each.caller or each.frame
+            for each in self.exceptions
+        )
+        return next(filter(None, places), "")
 
     @property
     def is_error(self) -> bool:
@@ -109,8 +125,8 @@ class ShownParts(NamedTuple):
 def signature_of(line: ParsedLine) -> Signature:
     """Return the signature of a line."""
     parts = shown_parts(line)
-    chain = traced_in(parts.message, parts.exception, parts.reason)
-    text = traced_text(chain) if chain else generalized(parts.statement) or EMPTY_TEXT
+    traced = traced_text(parts.message, parts.exception, parts.reason)
+    text = traced or generalized(parts.statement) or EMPTY_TEXT
     rank = named_rank(LEVEL.read(line))
     return Signature(level_of(rank), text)
 
@@ -171,19 +187,28 @@ def traced_in(message: str, exception: str, reason: str) -> list[ParsedException
     return chain if any(raised.frame for raised in chain) else []
 
 
-def traced_text(chain: list[ParsedException]) -> str:
-    """Return ``Signature.text`` for a result of ``traced_in``."""
-    text = _CAUSED_BY.join(
-        _AT.join(filter(None, (raised.type, raised.frame, raised.caller))) for raised in chain
-    )
+def traced_text(message: str, exception: str, reason: str) -> str:
+    """Return ``Signature.text`` for the parts of a line, or "" if they have no frame."""
+    chain = traced_in(message, exception, reason)
+    if not chain:
+        return ""
+    trace = "\n".join([exception, *filter(stack_trace_in, (message, reason))])
+    text = _CAUSED_BY.join(_raised_text(raised, detail_of(raised, trace)) for raised in chain)
     text = _GENERATED.sub("<*>", one_line(text))
-    # With folders, a text would be cut at another place than its former text.
-    return text if len(text) <= TEXT_LENGTH_MAX else without_folders(text)[:TEXT_LENGTH_MAX]
+    # With folders or details, a text would be cut at another place than its former text.
+    return text if len(text) <= TEXT_LENGTH_MAX else former_text(text)[:TEXT_LENGTH_MAX]
+
+
+def _raised_text(raised: ParsedException, detail: str) -> str:
+    name = f"{raised.type} [{detail}]" if detail else raised.type
+    return _AT.join(filter(None, (name, raised.frame, raised.caller)))
 
 
 def former_text(text: str) -> str:
-    """Return a signature's text as in version 0.6.0, whose frames have no folders."""
-    return without_folders(text) if _AT in text else text
+    """Return a signature's text as in version 0.6.0, which has neither folders nor details."""
+    if _AT not in text:
+        return text
+    return without_folders(_DETAILED.sub(r"\1", text) if " [" in text else text)
 
 
 def outline(members: Iterable[str]) -> str:

@@ -39,6 +39,8 @@ _NOUN = re.compile(
     r"login|logout|lookup|profile|session|service|data|database|cache|token|password|settings"
     r"|update|sync|import|export|.{4,}(?:tion|ment)s?"
 )
+# The name of a server's span, such as "GET /orders/{id}", "GET orders/<int:id>" or "GET /a/:id".
+_ROUTE = re.compile(r"[A-Z]{3,7} \S*?(?:\{\w|<\w|/:\w)\S*+(?: http \w++)?")
 
 
 @lru_cache(maxsize=8192)
@@ -50,7 +52,8 @@ def states_outcome(word: str) -> bool:
 
 def roles(gaps: Sequence[str], words: Sequence[str]) -> tuple[list[int], list[int]]:
     """Return the positions of the words that are introduced as names, as in ``user kim`` and
-    ``region=north``, and of the other words that may be values."""
+    ``region=north``, and of the other words that may be values. A route has placeholders for
+    its values, so its other words are fixed."""
     names: list[int] = []
     others: list[int] = []
     earlier = before = ""
@@ -69,7 +72,8 @@ def roles(gaps: Sequence[str], words: Sequence[str]) -> tuple[list[int], list[in
             (names if is_named or is_surname else others).append(position)
         earlier = before
         before = word
-    return names, others
+    is_route = others and _ROUTE.fullmatch("".join(map(str.__add__, gaps, (*words, ""))))
+    return names, [] if is_route else others
 
 
 def holds_reason(words: Sequence[str], position: int) -> bool:

@@ -25,7 +25,7 @@ from millstream_server.sealing.columns.cell_blocks import encode_cells
 
 #: Increase a field's version whenever its rules give any parsed line another value. Searches then
 #: ignore its blocks of other versions, and rewrites replace them.
-RULES_VERSIONS = {ROUTE: 1, DURATION: 2, PATTERN: 2}
+RULES_VERSIONS = {ROUTE: 1, DURATION: 2, PATTERN: 3}
 #: The fields by their internal names. An extraction that affects a field gives it another name.
 STORED_FIELDS = {
     field.name: field

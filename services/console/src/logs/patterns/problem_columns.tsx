@@ -36,11 +36,23 @@ function Description({ pattern, hrefOf }: { pattern: LogPattern; hrefOf: HrefOf 
       </div>
       <Example pattern={pattern} />
       <div className="problem-facts">
+        <Services pattern={pattern} />
         <Versions pattern={pattern} />
         {example?.traceId && <a href={hrefOf({ q: query, ...trace })}>Example trace</a>}
       </div>
       <Consequences pattern={pattern} hrefOf={hrefOf} />
     </div>
+  );
+}
+
+/** The example shows a single service. */
+function Services({ pattern: { problem } }: { pattern: LogPattern }) {
+  if (!problem || problem.services.length < 2) return null;
+  return (
+    <span>
+      Services {escaped(problem.services.join(", "))}
+      {problem.hasMoreServices && " and others"}
+    </span>
   );
 }
 

@@ -35,7 +35,6 @@ from millstream_server.logs.patterns.signatures import (
     Signature,
     level_of,
     signature_of,
-    traced_in,
     traced_text,
 )
 
@@ -175,6 +174,6 @@ def _traced_text(parts: tuple[str, str, str]) -> str:
     """Return the text for a message, an exception and a reason, or "" if they have no frame."""
     text = _BY_TRACE.get(parts)
     if text is None:
-        text = traced_text(traced_in(*parts))
+        text = traced_text(*parts)
         _BY_TRACE.remember(parts, sum(map(len, parts)), text)
     return text

@@ -17,7 +17,6 @@ from millstream_server.logs.columns.lists import Objects, booleans_of, integers_
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.derived_fields.fields import PATTERN, field_for
 from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
 from millstream_server.logs.fields.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
 from millstream_server.logs.patterns.bulk.line_signatures import (
     LineSignatures,
@@ -36,6 +35,8 @@ from millstream_server.logs.patterns.signatures import (
 from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.search.results.patterns.error_lines import (
     ERROR_FIELDS,
+    SERVICE,
+    SERVICE_LENGTH_MAX,
     ErrorLines,
     ErrorPlaces,
     main_text,
@@ -64,8 +65,6 @@ _ERROR_LINES_MAX = 20_000
 # The blocks of waiting rows stay in memory, with any lines that the filter has read.
 _WAITING_BLOCKS_MAX = 6
 _PATTERN = field_for(PATTERN, ())
-_SERVICE = LineField("service")
-_SERVICE_LENGTH_MAX = 100
 _LEVEL_LENGTH_MAX = 100
 
 
@@ -291,9 +290,9 @@ def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterato
     """Yield some rows as examples, given the ``LineSignatures.messages`` of the portion."""
     lines = portion.lines
     has_requests = any(map(is_request, filter(None, messages[indexes])))
-    names = [_SERVICE.name, STATUS.name] if has_requests else [_SERVICE.name]
+    names = [SERVICE.name, STATUS.name] if has_requests else [SERVICE.name]
     table = portion.table(names, indexes)
-    services = table.cells(_SERVICE.name).at(np.arange(len(indexes)))
+    services = table.cells(SERVICE.name).at(np.arange(len(indexes)))
     statuses = table.cells(STATUS.name).at(np.arange(len(indexes)))
     for row, service_cell, status_cell in zip(indexes.tolist(), services, statuses, strict=True):
         message = messages[row]
@@ -303,25 +302,25 @@ def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterato
             text = short_example(message, main_text(STATUS, status_cell, lines.line, row))
         else:
             text = short_example(message, None)
-        service = main_text(_SERVICE, service_cell, lines.line, row) or ""
+        service = main_text(SERVICE, service_cell, lines.line, row) or ""
         yield _Example(
             portion.sort_ms.item(row),
             portion.times_ms.item(row),
             portion.offsets.item(row),
             text,
-            one_line(service[:_SERVICE_LENGTH_MAX]),
+            one_line(service[:SERVICE_LENGTH_MAX]),
         )
 
 
 def _deferred_examples(rows: SelectedRows) -> Iterator[_Example]:
     """Yield some rows as examples without a text. A full ``SignatureTable`` needs the services."""
-    services = rows.stored_table([_SERVICE.name]).cells(_SERVICE.name).at(np.arange(len(rows)))
+    services = rows.stored_table([SERVICE.name]).cells(SERVICE.name).at(np.arange(len(rows)))
     names = {
         cell: "" if cell is IRREGULAR else as_readings(cell).value or "" for cell in set(services)
     }
     columns = rows.sort_ms.tolist(), rows.times_ms.tolist(), rows.offsets.tolist()
     for sort_ms, time_ms, offset, cell in zip(*columns, services, strict=True):
-        service = one_line(names[cell][:_SERVICE_LENGTH_MAX])
+        service = one_line(names[cell][:SERVICE_LENGTH_MAX])
         yield _Example(sort_ms, time_ms, offset, "", service, is_deferred=True)
 
 
@@ -337,7 +336,7 @@ def _examples_for_loki(
             portion.times_ms.item(row),
             portion.offsets.item(row),
             text="",
-            service=stream_label(line, SERVICE_NAME)[:_SERVICE_LENGTH_MAX],
+            service=stream_label(line, SERVICE_NAME)[:SERVICE_LENGTH_MAX],
             line_pattern=line_pattern(signature.text, line.value.decode("utf-8", "replace")),
             detected_level=stream_label(line, DETECTED_LEVEL)[:_LEVEL_LENGTH_MAX],
         )

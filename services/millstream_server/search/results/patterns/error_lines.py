@@ -1,4 +1,4 @@
-"""Reads the trace IDs and the versions of a scan's errors, for a listing of problems. No I/O.
+"""Reads the trace IDs, versions and services of a scan's errors, for a listing of problems. No I/O.
 
 An incident can have hundreds of thousands of errors, so they stay in columns, and each distinct
 value of a field is converted only once.
@@ -24,9 +24,11 @@ from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.patterns.causes import SPAN_KINDS, kind_of
 from millstream_server.logs.patterns.generalizing import one_line
 from millstream_server.logs.patterns.signatures import STATUS
-from millstream_server.search.results.patterns.tally import latest_versions
+from millstream_server.search.results.patterns.tally import SERVICES_MAX, VERSIONS_MAX, latest_names
 from millstream_server.search.statistics.field_values import id_hash
 
+SERVICE = LineField("service")
+SERVICE_LENGTH_MAX = 100
 _SPAN_KIND = LineField("span_kind")
 _DURATION = LineField("duration_ms")
 # The most reliable name comes first.
@@ -37,7 +39,9 @@ _VERSIONS = tuple(
     )
 )
 #: The fields that ``ErrorLines.add`` reads.
-ERROR_FIELDS = [field.name for field in (ANY_TRACE_ID, _SPAN_KIND, _DURATION, STATUS, *_VERSIONS)]
+ERROR_FIELDS = [
+    field.name for field in (ANY_TRACE_ID, _SPAN_KIND, _DURATION, STATUS, SERVICE, *_VERSIONS)
+]
 _VERSION_LENGTH_MAX = 64
 _TRACE_ID_LENGTH_MAX = 128
 _DURATION_MS_MAX = 1 << 31
@@ -58,8 +62,9 @@ class _Errors(NamedTuple):
     numbers: Integers
     times_ms: Integers
     offsets: Integers
-    #: The position in ``ErrorLines._versions``.
+    #: The positions in ``ErrorLines._names``.
     versions: Integers
+    services: Integers
     kinds: Integers
     durations_ms: Integers
     trace_hashes: Integers
@@ -75,7 +80,7 @@ class ErrorLines:
 
     def __init__(self) -> None:
         self._parts: list[_Errors] = []
-        self._versions: dict[str, int] = defaultdict(count().__next__)
+        self._names: dict[str, int] = defaultdict(count().__next__)
         self.line_count = 0
 
     def add(
@@ -90,6 +95,7 @@ class ErrorLines:
         for field in _VERSIONS:
             found = texts(field).converted(self._version_number, _MISSING)
             versions = np.where(versions == _MISSING, found, versions)
+        services = texts(SERVICE).converted(self._service_number, _MISSING)
         durations_ms = texts(_DURATION).converted(_duration_ms, _MISSING)
         span_kinds = texts(_SPAN_KIND).converted(partial(kind_of, None), _MISSING)
         is_span = (span_kinds != _MISSING) & (durations_ms != _MISSING)
@@ -97,7 +103,7 @@ class ErrorLines:
         kinds[is_span] = span_kinds[is_span]
         ids = texts(ANY_TRACE_ID)
         traces = ids.converted(_trace_hash, _MISSING), ids.converted(str, None, object)
-        self._parts.append(_Errors(*places, versions, kinds, durations_ms, *traces))
+        self._parts.append(_Errors(*places, versions, services, kinds, durations_ms, *traces))
         self.line_count += table.row_count
 
     def write(self, counts: Mapping[int, pb.SignatureCount]) -> None:
@@ -107,7 +113,7 @@ class ErrorLines:
             return
         errors = _Errors._make(map(np.concatenate, zip(*self._parts, strict=True)))
         errors = errors.take(np.lexsort([errors.offsets, errors.times_ms, errors.numbers]))
-        names = [*self._versions, ""]  # The last one is at the index ``_MISSING``.
+        names = [*self._names, ""]  # The last one is at the index ``_MISSING``.
         for number, counted in counts.items():
             start, end = errors.numbers.searchsorted([number, number + 1]).tolist()
             _write_runs(errors.take(slice(start, end)), names, counted)
@@ -115,7 +121,10 @@ class ErrorLines:
     def _version_number(self, text: str) -> int:
         if text.startswith("HTTP/"):  # Access logs call their protocol a version.
             return _MISSING
-        return self._versions[one_line(text[:_VERSION_LENGTH_MAX])]
+        return self._names[one_line(text[:_VERSION_LENGTH_MAX])]
+
+    def _service_number(self, text: str) -> int:
+        return self._names[one_line(text[:SERVICE_LENGTH_MAX])]
 
 
 class _Texts:
@@ -164,23 +173,31 @@ def _duration_ms(text: str) -> int:
     return int(max(0, min(number_in(text) or 0, _DURATION_MS_MAX)))
 
 
+def _only_latest(numbers: Integers, times_ms: Integers, names: list[str], shown: int) -> Integers:
+    """Replace the numbers of all but the ``latest_names`` with ``_MISSING``."""
+    last_ms = dict(zip(numbers.tolist(), times_ms.tolist(), strict=True))
+    latest = latest_names(((names[number], time_ms) for number, time_ms in last_ms.items()), shown)
+    kept = [number for number in last_ms if names[number] in latest]
+    if len(kept) == len(last_ms):
+        return numbers
+    return np.where(np.isin(numbers, kept), numbers, _MISSING)
+
+
 def _write_runs(errors: _Errors, names: list[str], counted: pb.SignatureCount) -> None:
     """Write the errors of one signature, which are sorted by time."""
     [trace_id] = errors.trace_ids[errors.offsets == counted.example.offset]
     counted.example.trace_id = one_line((trace_id or "")[:_TRACE_ID_LENGTH_MAX])
-    last_ms = dict(zip(errors.versions.tolist(), errors.times_ms.tolist(), strict=True))
-    latest = latest_versions((names[version], time_ms) for version, time_ms in last_ms.items())
-    kept = [version for version in last_ms if names[version] in latest]
-    versions = errors.versions
-    if len(kept) < len(last_ms):
-        versions = np.where(np.isin(versions, kept), versions, _MISSING)
+    versions = _only_latest(errors.versions, errors.times_ms, names, VERSIONS_MAX)
+    services = _only_latest(errors.services, errors.times_ms, names, SERVICES_MAX)
     has_trace = errors.trace_hashes != _MISSING
-    runs, examples = group_rows(len(versions), [versions, errors.kinds, has_trace.view(np.int8)])
+    columns = [versions, services, errors.kinds, has_trace.view(np.int8)]
+    runs, examples = group_rows(len(versions), columns)
     for index, row in enumerate(examples.tolist()):
         run = errors.take(np.flatnonzero(runs == index))
         kind = errors.kinds.item(row)
         counted.errors.add(
             version=names[versions[row]],
+            service=names[services[row]],
             kind=kind,
             times_ms=run.times_ms.tolist(),
             offsets=run.offsets.tolist(),

@@ -23,7 +23,12 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.patterns.causes import SPAN_KINDS, TraceError, causes_among
 from millstream_server.logs.patterns.clustering import Steps
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.results.patterns.tally import SignatureTally, latest_versions
+from millstream_server.search.results.patterns.tally import (
+    SERVICES_MAX,
+    VERSIONS_MAX,
+    SignatureTally,
+    latest_names,
+)
 
 # Only the lines of one bucket become objects at a time.
 _BUCKETS = 256
@@ -46,6 +51,7 @@ class _Source(NamedTuple):
     topic: str
     partition: int
     version: str
+    service: str
     kind: "pb.ErrorKind.ValueType"
 
 
@@ -61,7 +67,7 @@ class LinkedLines:
 
     def __init__(self) -> None:
         self._times_ms = array("q")
-        self._versions: dict[str, int] = {}
+        self._last_ms: dict[_Source, int] = {}
         self._latest: tuple[int, str, int, int] | None = None
         #: The number of traces, except those that a loose line counts. ``with_loose`` adds these.
         self.occurrences = 0
@@ -72,7 +78,7 @@ class LinkedLines:
         """Add a line."""
         time_ms, offset, _, source = line
         self._times_ms.append(time_ms)
-        self._versions[source.version] = max(time_ms, self._versions.get(source.version, time_ms))
+        self._last_ms[source] = max(time_ms, self._last_ms.get(source, time_ms))
         place = time_ms, source.topic, source.partition, offset
         self._latest = max(place, self._latest or place)
 
@@ -83,7 +89,7 @@ class LinkedLines:
             return whole.loose
         _, topic, partition, offset = self._latest
         tally = yield from _tally_of(self._times_ms, whole.interval_ms, new_ms)
-        tally = replace(tally, versions=latest_versions(self._versions.items()))
+        tally = _with_sources(tally, self._last_ms)
         if whole.loose is not None:
             tally += whole.loose
         return _with_example(tally, (topic, partition, offset), whole)
@@ -111,7 +117,7 @@ class TraceLinks:
         topic, partition = whole.example[:2]
         loose = None
         for run in count.errors:
-            source = _Source(signature, topic, partition, run.version, run.kind)
+            source = _Source(signature, topic, partition, run.version, run.service, run.kind)
             if run.traces and self._reserve(source, len(run.traces)):
                 yield from self._keep(self._sources[source], run)
                 continue
@@ -123,7 +129,7 @@ class TraceLinks:
                 else:
                     self._untraced.omitted_lines += len(times_ms)
             tally = yield from _tally_of(times_ms, whole.interval_ms, self._new_since_ms)
-            tally = replace(tally, versions=latest_versions([(run.version, tally.last_ms)]))
+            tally = _with_sources(tally, {source: tally.last_ms})
             tally = _with_example(tally, (topic, partition, run.offsets[-1]), whole)
             loose = tally if loose is None else loose + tally
         return replace(whole, loose=loose)
@@ -257,6 +263,15 @@ def _tally_of(
     counts = [buckets[bucket] for bucket in range(min(buckets), max(buckets) + 1)]
     no_example = "", 0, 0, "", "", ""
     return SignatureTally(first_ms, last_ms, interval_ms, counts, recent_count, no_example, "", "")
+
+
+def _with_sources(tally: SignatureTally, last_ms: dict[_Source, int]) -> SignatureTally:
+    seen = last_ms.items()
+    return replace(
+        tally,
+        versions=latest_names(((each.version, at_ms) for each, at_ms in seen), VERSIONS_MAX),
+        services=latest_names(((each.service, at_ms) for each, at_ms in seen), SERVICES_MAX),
+    )
 
 
 def _with_example(

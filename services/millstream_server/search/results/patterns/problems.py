@@ -12,7 +12,11 @@ from millstream_server.search.language.parser import with_condition
 from millstream_server.search.results.patterns.conditions import PatternGroup
 from millstream_server.search.results.patterns.links import LinkedLines, TraceLinks
 from millstream_server.search.results.patterns.table import SignatureTable
-from millstream_server.search.results.patterns.tally import VERSIONS_MAX, SignatureTally
+from millstream_server.search.results.patterns.tally import (
+    SERVICES_MAX,
+    VERSIONS_MAX,
+    SignatureTally,
+)
 from millstream_server.search.terms.templates import template_condition
 
 _SHARE_OF_LINKS = 0.5
@@ -82,14 +86,17 @@ class Problems:
         """Return the details of a problem. ``prefix`` precedes the conditions in its queries."""
         first = group.members[0]
         versions = list(tally.versions or ())
+        services = list(tally.services or ())
         problem = pb.Problem(
             occurrences=self.occurrences(group),
             versions=versions[:VERSIONS_MAX],
             has_more_versions=len(versions) > VERSIONS_MAX,
+            services=services[:SERVICES_MAX],
+            has_more_services=len(services) > SERVICES_MAX,
+            place=first.place,
         )
         if chain := first.exceptions:
             problem.exception_type = chain[0].type
-            problem.place = next((each.caller or each.frame for each in chain if each.frame), "")
         counts = self._linked[first].consequences
         for pattern in sorted(counts, key=lambda pattern: (-counts[pattern], pattern)):
             other = self._groups[pattern]

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.patterns.trends import interval_for
 
-#: A problem shows this many versions.
+#: A problem shows this many versions and services.
 VERSIONS_MAX = 10
+SERVICES_MAX = 50
 #: The fields of ``PatternExample``, in their order.
 Example = tuple[str, int, int, str, str, str]
 
@@ -29,8 +30,9 @@ class SignatureTally(Struct, frozen=True, gc=False):
     is_example_deferred: bool = False
     #: In a listing of problems, the tally of the lines that are not linked to a trace.
     loose: "SignatureTally | None" = None
-    #: In a listing of problems, the result of ``latest_versions``.
+    #: In a listing of problems, the results of ``latest_names``.
     versions: dict[str, int] | None = None
+    services: dict[str, int] | None = None
 
     @classmethod
     def from_proto(cls, count: pb.SignatureCount) -> "SignatureTally":
@@ -73,9 +75,6 @@ class SignatureTally(Struct, frozen=True, gc=False):
         loose = self.loose or other.loose
         if self.loose and other.loose:
             loose = self.loose + other.loose
-        versions = self.versions or other.versions
-        if self.versions and other.versions:
-            versions = latest_versions([*self.versions.items(), *other.versions.items()])
         return replace(
             latest,
             first_ms=first_ms,
@@ -83,7 +82,8 @@ class SignatureTally(Struct, frozen=True, gc=False):
             counts=counts,
             recent_count=recent_count,
             loose=loose,
-            versions=versions,
+            versions=_joined(self.versions, other.versions, VERSIONS_MAX),
+            services=_joined(self.services, other.services, SERVICES_MAX),
         )
 
     def _counts_in(self, interval_ms: int) -> list[int]:
@@ -97,12 +97,18 @@ class SignatureTally(Struct, frozen=True, gc=False):
         return [sum(self.counts[:first_end]), *later]
 
 
-def latest_versions(seen: Iterable[tuple[str, int]]) -> dict[str, int]:
-    """Return the last time of each version, the latest first. It keeps one more version than a
+def latest_names(seen: Iterable[tuple[str, int]], shown: int) -> dict[str, int]:
+    """Return the last time of each version or service, the latest first. It keeps one more than a
     problem shows, which tells that there are more."""
     last_ms: dict[str, int] = {}
-    for version, time_ms in seen:
-        if version:
-            last_ms[version] = max(time_ms, last_ms.get(version, time_ms))
+    for name, time_ms in seen:
+        if name:
+            last_ms[name] = max(time_ms, last_ms.get(name, time_ms))
     ordered = sorted(last_ms.items(), key=lambda each: (-each[1], each[0]))
-    return dict(ordered[: VERSIONS_MAX + 1])
+    return dict(ordered[: shown + 1])
+
+
+def _joined(
+    one: dict[str, int] | None, other: dict[str, int] | None, shown: int
+) -> dict[str, int] | None:
+    return latest_names([*one.items(), *other.items()], shown) if one and other else one or other

@@ -31,11 +31,21 @@ DECLINED = "Payment was declined"
 FULL = "Disk is full"
 RESPONDED = "Responded"
 TASK = "run task"
+IN_DJANGO = "Internal Server Error: <*>"
+NOT_FOUND = IN_API.replace("5xx", "4xx")
+#: The span and the access line of some routes of Django.
+ROUTES = {
+    f"GET {name}/<int:order>": f'"GET /{name}/<*>" <*>'
+    for name in ("cart", "refund", "voucher", "wishlist", "alpha", "bravo", "charlie")
+}
 TEXTS = {
     pattern_id(Signature(level, text)): text
     for level in ("ERROR", "CRITICAL", "WARNING", "")
     for text in (BUG, OTHER_BUG, WRAPPED, ACCESS, SEND, DECLINED, FULL, RESPONDED, TASK)
-} | {pattern_id(Signature("ERROR", text)): text for _, _, text in CHAINS}
+} | {
+    pattern_id(Signature("ERROR", text)): text
+    for text in (IN_DJANGO, NOT_FOUND, *ROUTES, *ROUTES.values(), *(each[-1] for each in CHAINS))
+}
 
 
 class Requests(World):
@@ -129,11 +139,7 @@ def test_each_failed_request_of_a_real_framework_notifies_once(source, spans_lat
         assert len(world.fired) == number + 1, case
 
 
-@pytest.mark.parametrize(("case", "missing", "origin"), CHAINS)
-@pytest.mark.parametrize("delays_s", [(0, 0, 0), (5, 5, 5), *permutations([0, 5, 10])])
-def test_a_failure_in_a_chain_of_services_notifies_for_its_origin(case, missing, origin, delays_s):
-    """Each service exports its spans at another time."""
-    world = Requests()
+def log_chain(world, case, missing, delays_s):
     spans_late_s = dict(zip(("api", "shop", "stock"), delays_s, strict=True))
     for at_ms, value in chain_of(case, missing):
         level, text = signature_of(line_of(value))
@@ -141,6 +147,14 @@ def test_a_failure_in_a_chain_of_services_notifies_for_its_origin(case, missing,
         late_s = spans_late_s[value["service"]] if span else 0
         fields = {"trace_id": value["trace_id"], "span": span, "status": status}
         world.log(1 + at_ms / 1000, text, level=level, late_s=late_s, **fields)
+
+
+@pytest.mark.parametrize(("case", "missing", "origin"), CHAINS)
+@pytest.mark.parametrize("delays_s", [(0, 0, 0), (5, 5, 5), *permutations([0, 5, 10])])
+def test_a_failure_in_a_chain_of_services_notifies_for_its_origin(case, missing, origin, delays_s):
+    """Each service exports its spans at another time."""
+    world = Requests()
+    log_chain(world, case, missing, delays_s)
     assert [text for text, _ in world.notified(200)] == [origin]
     assert [text for text, _ in world.backtest(200)] == [origin]
 
@@ -176,6 +190,75 @@ def test_a_handled_exception_does_not_hide_a_new_error_response(first_s, reports
     world.notified(200)
     world.fail(201, BUG, ACCESS, *reports)
     assert [text for text, _ in world.notified(400)] == reports
+
+
+def test_a_rejected_call_is_a_second_bug_beside_a_tolerated_one():
+    world = Requests()
+    world.fail(1, BUG, NOT_FOUND, span="server")
+    assert world.notified(60) == [(BUG, []), (NOT_FOUND, [])]
+
+
+@pytest.mark.parametrize("delays_s", [(0, 0, 0), *permutations([0, 5, 10])])
+def test_a_known_bug_does_not_notify_through_a_new_caller(delays_s):
+    world = Requests()
+    world.fail(-500, CHAINS[0][-1], span="server")
+    log_chain(world, "raised", (), delays_s)
+    assert world.notified(100) == []
+    world.fail(101, IN_API, span="server")
+    assert world.notified(200) == [(IN_API, [])]
+
+
+def fail_in_django(world, time_s, route):
+    world.fail(time_s, IN_DJANGO, ROUTES[route], status="500")
+    world.fail(time_s, route, span="server", status="500", late_s=5)
+
+
+def test_each_new_route_notifies_under_the_name_of_its_span():
+    world = Requests()
+    for number, route in enumerate(ROUTES):
+        fail_in_django(world, 60 * number + 1, route)
+        assert [text for text, _ in world.notified(60 * number + 60)] == [route]
+
+
+@pytest.mark.parametrize("time_s", range(2, 20))
+def test_the_line_of_another_request_does_not_notify_in_place_of_a_new_route(time_s):
+    world = Requests()
+    known, new, *_ = ROUTES
+    world.fail(-500, known, ROUTES[known])
+    fail_in_django(world, 1, known)
+    fail_in_django(world, time_s, new)
+    assert [text for text, _ in world.notified(200)] == [new, IN_DJANGO]
+
+
+@pytest.mark.parametrize(("cause", "span"), [(DECLINED, ""), (TASK, "server")])
+@pytest.mark.parametrize("late_s", [0, 25])
+def test_the_consequence_of_an_error_without_an_exception_notifies_once_it_is_alone(
+    cause, span, late_s
+):
+    world = Requests()
+    for time_s in (1, 8, 200):
+        world.fail(time_s, cause, span=span)
+        world.fail(time_s, SEND, span="internal", late_s=late_s)
+    assert [text for text, _ in world.notified(300)] == [cause]
+    world.fail(301, SEND, span="internal")
+    assert world.notified(400) == [(SEND, [])]
+
+
+def test_a_message_that_requests_survive_does_not_explain_a_former_consequence():
+    world = Requests()
+    world.fail(1, BUG, ACCESS)
+    for time_s in range(-500, 300, 7):
+        world.fail(time_s, FULL, trace_id=f"{time_s + 1000:032}")
+    world.fail(201, FULL, ACCESS)
+    assert world.notified(300) == [(ACCESS, [FULL]), (BUG, [ACCESS])]
+
+
+def test_a_flood_without_an_exception_notifies_once():
+    world = Requests()
+    world.traces.groups_max = 41
+    for time_s in range(1, 300):
+        world.fail(time_s, ACCESS, DECLINED)
+    assert world.notified(500) == [(DECLINED, [ACCESS])]
 
 
 def test_an_exception_that_is_raised_from_a_known_one_notifies():

@@ -199,7 +199,7 @@ def test_numbers_and_ids_of_any_length_are_generalized_only_once(monkeypatch):
 
 
 def test_a_repeated_stack_trace_is_read_only_once(monkeypatch):
-    calls = calls_of("traced_in", monkeypatch)
+    calls = calls_of("traced_text", monkeypatch)
     trace = TRACE.format("tea", 1)
     for row in range(3):
         text = f"12:00:0{row} ERROR Cannot pay\n{trace}"

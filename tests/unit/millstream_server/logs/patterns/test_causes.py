@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from millstream_server.logs.patterns.causes import TraceError, causes_among, is_message
-from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.logs.patterns.signatures import Signature, signature_of
+from tests.unit.millstream_server.logs.patterns.test_signatures import line_of
 
 BUG = "UnicodeDecodeError @ count (fl.py)"
-IN_SHOP = "requests.exceptions.HTTPError @ raise_for_status (models.py) @ cart (dj.py)"
-IN_API = "requests.exceptions.HTTPError @ raise_for_status (models.py) @ show_order (api.py)"
+IN_SHOP = "requests.exceptions.HTTPError [5xx] @ raise_for_status (models.py) @ cart (dj.py)"
+IN_API = "requests.exceptions.HTTPError [5xx] @ raise_for_status (models.py) @ show_order (api.py)"
 #: A case, the services whose records are missing, and the problem.
 CHAINS = [
     ("raised", (), BUG),
@@ -46,30 +47,61 @@ def causes_of(*texts):
     return [causes[error.pattern].text for error in errors]
 
 
-@pytest.mark.parametrize("form", ["{} @ f", "Pay @ g < {} @ f"])
+def reported(heading):
+    """Return the signature of an exception that a client library has raised."""
+    trace = f"{heading}\n    at check (/app/client.js:1:2)"
+    if not heading.startswith(("Axios", "HTTP", "org.", "feign.", "io.", "Grpc.", "System.")):
+        trace = f'Traceback (most recent call last):\n  File "/app/a.py", line 1, in f\n{heading}'
+    return signature_of(line_of({"level": "error", "exception": trace}))
+
+
+@pytest.mark.parametrize("form", ["{}", "Pay @ g < {}"])
 @pytest.mark.parametrize(
-    "name",
+    "heading",
     [
-        "urllib.error.HTTPError",
-        "httpx.HTTPStatusError",
-        "aiohttp.client_exceptions.ClientResponseError",
-        "grpc._channel._InactiveRpcError",
-        "grpc._channel._MultiThreadedRendezvous",
-        "grpc.aio._call.AioRpcError",
-        "AxiosError",
-        "HTTPError",
-        "org.springframework.web.client.HttpServerErrorException$InternalServerError",
-        "org.springframework.web.reactive.function.client.WebClientResponseException$BadGateway",
-        "feign.FeignException$InternalServerError",
-        "io.grpc.StatusRuntimeException",
-        "Grpc.Core.RpcException",
-        "System.Net.Http.HttpRequestException",
+        "requests.exceptions.HTTPError: {0} Client Error: NOT FOUND for url: http://a:500/b/503",
+        "urllib.error.HTTPError: HTTP Error {0}: INTERNAL SERVER ERROR",
+        "httpx.HTTPStatusError: Server error '{0} Bad Gateway' for url 'http://a/404'",
+        "aiohttp.client_exceptions.ClientResponseError: {0}, message='', url='http://a'",
+        "grpc._channel._InactiveRpcError: <_InactiveRpcError of RPC that terminated with:\n"
+        "\tstatus = StatusCode.{1}",
+        "grpc._channel._MultiThreadedRendezvous: <_MultiThreadedRendezvous of RPC that terminated "
+        "with:\n\tstatus = StatusCode.{1}",
+        "grpc.aio._call.AioRpcError: <AioRpcError of RPC that terminated with:\n"
+        "\tstatus = StatusCode.{1}",
+        "AxiosError: Request failed with status code {0}",
+        "HTTPError: Response code {0} (Bad Gateway)",
+        "org.springframework.web.client.HttpServerErrorException$BadGateway: {0} : [no body]",
+        "org.springframework.web.reactive.function.client.WebClientResponseException: {0} from GET",
+        "feign.FeignException: [{0}] during [GET] to [http://a/b]",
+        "io.grpc.StatusRuntimeException: {1}: order 404",
+        'Grpc.Core.RpcException: Status(StatusCode="{2}", Detail="")',
+        "System.Net.Http.HttpRequestException: Response status code does not indicate success: "
+        "{0} (Bad Gateway).",
     ],
 )
-def test_the_exception_for_an_error_response_is_a_problem_only_without_a_bug(name, form):
-    report = form.format(name)
+def test_only_the_exception_for_a_server_error_can_stem_from_another_bug(heading, form):
+    failed = reported(heading.format(500, "UNKNOWN", "Unknown"))
+    rejected = reported(heading.format(404, "NOT_FOUND", "NotFound"))
+    assert failed == reported(heading.format(502, "DATA_LOSS", "DataLoss"))
+    assert failed.former == rejected.former not in (failed, rejected)
+    report, bug = form.format(failed.text), form.format(rejected.text)
     assert causes_of("GET", report, BUG) == [BUG] * 3
     assert causes_of("GET", report, IN_API) == [report] * 3
+    assert causes_of(BUG, bug) == [BUG, bug]
+    assert causes_of(report, bug) == [bug, bug]
+
+
+@pytest.mark.parametrize(
+    "heading",
+    [
+        "AxiosError: timeout of 500ms exceeded",
+        "System.Net.Http.HttpRequestException: Connection refused (stock:500)",
+    ],
+)
+def test_an_exception_without_a_status_is_a_problem_of_its_own(heading):
+    text = reported(heading).text
+    assert causes_of(BUG, text) == [BUG, text]
 
 
 @pytest.mark.parametrize(

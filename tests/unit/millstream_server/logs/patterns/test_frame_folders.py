@@ -28,6 +28,12 @@ def raised_in(*paths, function="post"):
         ("/srv/releases/7/orders/views.py", "orders/views.py"),
         ("C:\\shop\\user_profiles\\models.py", "user_profiles/models.py"),
         ("bücher/__init__.py", "bücher/__init__.py"),
+        ("/srv/7/shop/orders/api/views.py", "orders/api/views.py"),
+        ("/srv/orders/api/v2/views/__init__.py", "orders/api/views/__init__.py"),
+        ("/srv/users/v1/views.py", "users/views.py"),
+        ("/srv/releases/v12/views.py", "./views.py"),
+        ("/srv/shop-1.2/api/views.py", "api/views.py"),
+        ("/srv/app/api/views.py", "api/views.py"),
         ("/srv/orders/cart.py", "cart.py"),
         ("/srv/orders/my views.py", "my views.py"),
         ("/venv/site-packages/requests/models.py", "models.py"),
@@ -74,3 +80,30 @@ def test_a_query_finds_a_line_by_its_text_and_by_its_former_text(text, path):
     for term in (f'="{text}"', f'==="{text}"', f'==="{abbreviated(text)}"'):
         assert parse_query(PATTERN + term).matches(line) == is_found
     assert parse_query(f'{PATTERN}!="{text}"').matches(line) != is_found
+
+
+def invalid_response(endpoint, release=1):
+    """FastAPI validates a response after its endpoint has returned."""
+    trace = (
+        "Traceback (most recent call last):\n"
+        '  File "/venv/site-packages/fastapi/routing.py", line 407, in serialize_response\n'
+        "    raise ResponseValidationError(\n"
+        "fastapi.exceptions.ResponseValidationError: 1 validation error:\n"
+        f"  {{'type': 'missing', 'loc': ('response', 'email'), 'input': {{'mail': {release}}}}}\n\n"
+        f'  File "/srv/{release}/api.py", line 7{release}, in {endpoint}\n'
+        f"    GET /{endpoint}/{{o}}"
+    )
+    return line_of({"level": "error", "exception": trace})
+
+
+@pytest.mark.parametrize("endpoint", ["r_user", "r_invoice"])
+def test_a_validation_error_of_fastapi_names_its_endpoint(endpoint):
+    form = "fastapi.exceptions.ResponseValidationError{} @ serialize_response (routing.py)"
+    signature = signature_of(invalid_response(endpoint))
+    assert signature == signature_of(invalid_response(endpoint, release=2))
+    assert signature.text == form.format(f" [{endpoint} (api.py)]")
+    assert signature.former.text == form.format("")
+    assert (signature.exceptions[0].type, signature.place) == (
+        "fastapi.exceptions.ResponseValidationError",
+        f"{endpoint} (api.py)",
+    )

@@ -56,12 +56,13 @@ RULES = {
             "logs.fields.exceptions",
             "logs.fields.frame_folders",
             "logs.formats.stack_traces",
+            "logs.patterns.details",
             "logs.patterns.generalizing",
             "logs.patterns.signatures",
             "logs.patterns.vocabulary",
         ],
-        2,
-        "0623f968cae1e8d0",
+        3,
+        "8aaf27ca0721ea5d",
     ),
 }
 

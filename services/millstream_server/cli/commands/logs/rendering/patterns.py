@@ -47,6 +47,8 @@ def pattern_object(pattern: LogPattern, found: PatternList) -> dict[str, object]
             "occurrences": problem.occurrences,
             "versions": problem.versions,
             "hasMoreVersions": problem.has_more_versions,
+            "services": problem.services,
+            "hasMoreServices": problem.has_more_services,
             "traceId": problem.trace_id,
             "consequences": list(map(asdict, problem.consequences)),
         }
@@ -113,6 +115,8 @@ def _details(problem: Problem) -> Iterator[tuple[str, str]]:
     """Yield the label and the text of each row that only a problem has."""
     if problem.trace_id:
         yield "trace", problem.trace_id
+    if len(problem.services) > 1:  # The example shows a single one.
+        yield "service", ", ".join(problem.services) + " and more" * problem.has_more_services
     if problem.versions:
         yield "version", ", ".join(problem.versions) + " and more" * problem.has_more_versions
     for index, each in enumerate(problem.consequences):

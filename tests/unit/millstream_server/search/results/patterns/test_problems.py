@@ -239,6 +239,25 @@ async def test_only_the_latest_versions_are_listed_and_a_protocol_is_none():
     assert (answered.problem.versions, answered.problem.has_more_versions) == ([], False)
 
 
+@pytest.mark.parametrize(("count", "has_more"), [(2, False), (50, False), (60, True)])
+async def test_a_problem_lists_its_services(count, has_more):
+    lines = [
+        error(PAY, trace_id(at) if at % 2 else None, at, service=f"s{at}") for at in range(count)
+    ]
+    [found] = (await listed(MemoryCluster(logs=[lines]))).patterns
+    assert found.problem.services == [f"s{at}" for at in reversed(range(count))][:50]
+    assert (found.problem.has_more_services, found.problem.occurrences) == (has_more, count)
+
+
+@pytest.mark.parametrize(
+    "form", ["GET {}/<int:order>", "GET /a/{}/{{id}} http send", "PUT /a/{}/:id"]
+)
+async def test_the_spans_of_different_routes_are_different_problems(form):
+    routes = [form.format(name) for name in ("refund", "voucher", "wishlist", "alpha", "bravo")]
+    spans = [span(route, trace_id(number)) for number, route in enumerate(routes)]
+    assert figures(await listed(MemoryCluster(logs=[spans]))) == dict.fromkeys(routes, (1, 1, {}))
+
+
 async def test_a_former_consequence_that_occurs_alone_is_new():
     lines = [error(PAY, trace_id(1)), error("Answered", trace_id(1))]
     lines += [error(PAY, trace_id(2), 3_500_000), error("Answered", trace_id(3), 3_500_000)]
