@@ -377,9 +377,13 @@ type Problem struct {
 	// The problem occurred in further versions.
 	HasMoreVersions bool `protobuf:"varint,5,opt,name=has_more_versions,json=hasMoreVersions,proto3" json:"has_more_versions,omitempty"`
 	// The other errors of the same traces that have no exception, or report the same one less completely. The most frequent comes first.
-	Consequences  []*Consequence `protobuf:"bytes,6,rep,name=consequences,proto3" json:"consequences,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Consequences []*Consequence `protobuf:"bytes,6,rep,name=consequences,proto3" json:"consequences,omitempty"`
+	// The services in which the problem occurred, the most recently seen first. At most 50.
+	Services []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
+	// The problem occurred in further services.
+	HasMoreServices bool `protobuf:"varint,8,opt,name=has_more_services,json=hasMoreServices,proto3" json:"has_more_services,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Problem) Reset() {
@@ -452,6 +456,20 @@ func (x *Problem) GetConsequences() []*Consequence {
 		return x.Consequences
 	}
 	return nil
+}
+
+func (x *Problem) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *Problem) GetHasMoreServices() bool {
+	if x != nil {
+		return x.HasMoreServices
+	}
+	return false
 }
 
 // The lines of one pattern that a problem explains, such as the access lines with the status 500.
@@ -770,14 +788,16 @@ const file_millstream_v1_search_patterns_proto_rawDesc = "" +
 	"\frecent_count\x18\v \x01(\x04R\vrecentCount\x12\x12\n" +
 	"\x04rise\x18\f \x01(\x01R\x04rise\x12\x1c\n" +
 	"\tcondition\x18\r \x01(\tR\tcondition\x120\n" +
-	"\aproblem\x18\x0e \x01(\v2\x16.millstream.v1.ProblemR\aproblem\"\xf0\x01\n" +
+	"\aproblem\x18\x0e \x01(\v2\x16.millstream.v1.ProblemR\aproblem\"\xb8\x02\n" +
 	"\aProblem\x12%\n" +
 	"\x0eexception_type\x18\x01 \x01(\tR\rexceptionType\x12\x14\n" +
 	"\x05place\x18\x02 \x01(\tR\x05place\x12 \n" +
 	"\voccurrences\x18\x03 \x01(\x04R\voccurrences\x12\x1a\n" +
 	"\bversions\x18\x04 \x03(\tR\bversions\x12*\n" +
 	"\x11has_more_versions\x18\x05 \x01(\bR\x0fhasMoreVersions\x12>\n" +
-	"\fconsequences\x18\x06 \x03(\v2\x1a.millstream.v1.ConsequenceR\fconsequences\"\x89\x01\n" +
+	"\fconsequences\x18\x06 \x03(\v2\x1a.millstream.v1.ConsequenceR\fconsequences\x12\x1a\n" +
+	"\bservices\x18\a \x03(\tR\bservices\x12*\n" +
+	"\x11has_more_services\x18\b \x01(\bR\x0fhasMoreServices\"\x89\x01\n" +
 	"\vConsequence\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\tR\btemplate\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x14\n" +
