@@ -1,7 +1,8 @@
 """Finds the part of an exception's message that distinguishes two bugs with the same frames.
 
 A client raises one exception for the statuses 404 and 500, so the *detail* is ``4xx`` or ``5xx``.
-FastAPI validates data outside of the application's code, so the detail is the endpoint.
+FastAPI validates data outside of the application's code, so the detail is the endpoint. Node.js
+raises all of its own errors in one function, so the detail is their code.
 """
 
 import re
@@ -28,6 +29,8 @@ _GRPC_SERVER_ERROR = re.compile(
     r"UNKNOWN|INTERNAL|UNAVAILABLE|UNIMPLEMENTED|DATA_?LOSS|DEADLINE_?EXCEEDED", re.IGNORECASE
 )
 _ENDPOINT = re.compile(r'File "([^"\n]*+)", line \d++, in (\w++)\r?\n[ |]++[A-Z]++ /')
+_NODE_FACTORY = "new NodeError "
+_NODE_CODE = re.compile(r"Error \[(ERR_\w++)\]")
 
 
 def detail_of(raised: ParsedException, trace: str) -> str:
@@ -39,6 +42,8 @@ def detail_of(raised: ParsedException, trace: str) -> str:
         return SERVER_ERROR if all(map(_GRPC_SERVER_ERROR.fullmatch, codes)) else "4xx"
     if raised.type.startswith("fastapi.") and (found := _ENDPOINT.search(trace)):
         return f"{found[2]} ({file_label(found[1], is_application=True)})"
+    if raised.frame.startswith(_NODE_FACTORY):
+        return next(iter(_NODE_CODE.findall(trace)), "")
     return ""
 
 

@@ -107,3 +107,15 @@ def test_a_validation_error_of_fastapi_names_its_endpoint(endpoint):
         "fastapi.exceptions.ResponseValidationError",
         f"{endpoint} (api.py)",
     )
+
+
+@pytest.mark.parametrize("code", ["ERR_HTTP_HEADERS_SENT", "ERR_STREAM_WRITE_AFTER_END"])
+def test_an_error_of_node_itself_names_its_code(code):
+    trace = (
+        f"Error [{code}]: failed\n"
+        "    at new NodeError (node:internal/errors:387:5)\n"
+        "    at /app/users.js:31:9"
+    )
+    signature = signature_of(line_of({"level": "error", "exception": trace}))
+    assert signature.text == f"Error [{code}] @ new NodeError (errors) @ users.js"
+    assert signature.former.text == "Error @ new NodeError (errors) @ users.js"
