@@ -812,6 +812,15 @@ class NodeConfig(BaseModel):
         "Finest level at which metrics about partitions and queues are reported. With many "
         "partitions, a coarser level makes scrapes cheaper.",
     )
+    ingestion_linger_ms: int = _key(
+        "ingestion.linger.ms",
+        50,
+        "The longest time for which a small request of OTLP, Loki's API or /v1/lines waits for "
+        "those of other senders, to share their sync and replication. It waits at most a quarter "
+        "of its connection's idle time. 0: no request waits.",
+        ge=0,
+        le=1000,
+    )
     otlp_logs_topic: str = _key(
         "otlp.logs.topic",
         "otlp-logs",

@@ -47,6 +47,7 @@ from millstream_server.runtime.monitoring.process_metrics import register_proces
 from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.network.channels import dialling_itself_at
 from millstream_server.runtime.network.tls import TlsError
+from millstream_server.runtime.rpc.gathering import Gathering
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.background_tasks import BackgroundTasks
@@ -501,6 +502,7 @@ class Node:
             self._security_config, self._view, self._clock, self._metrics, self._jwts
         )
         server.table.throttle = CallQuotas(self._guard.accounts)
+        server.table.gathering = Gathering(self._config.ingestion_linger_ms)
         server.on_closed = self._guard.accounts.disconnected
         if identity.listeners and registration is not None:
             self._listener_warnings = ListenerWarnings(self._view, identity.listeners)
@@ -675,6 +677,8 @@ class Node:
         if self._listener_warnings is not None:
             self._listener_warnings.stop()
         if self._server is not None and self._services:
+            assert self._server.table.gathering is not None
+            self._server.table.gathering.stop()
             await self._server.set_serving(READY, serving=False)
             if self._broker is not None:
                 await self._broker.wait_until_safe_to_stop(self._config.shutdown_timeout_ms // 2)

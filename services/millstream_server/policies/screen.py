@@ -12,6 +12,7 @@ from itertools import pairwise
 
 from millstream.record import parse_records
 from millstream.record.schema_ids import PREFIX_BYTES, has_prefix
+from millstream_server.logs.ingestion.whole_lines import SCREENED_BYTES_MAX
 from millstream_server.logs.masking.binary import (
     KEY_SCHEMA_NAME,
     VALUE_SCHEMA_NAME,
@@ -26,7 +27,6 @@ from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.storage.model.appends import IncomingBatch
 
 # These bound the time for which screening and compiling occupy the event loop.
-_SCREENED_BYTES_MAX = 8 * 1024
 _RULES_MAX = 8
 _CONDITION_LENGTH_MAX = 256
 _NAME_LENGTH_MAX = 128
@@ -58,7 +58,7 @@ class PolicyScreen:
         """True if the policies certainly leave the validated batches of an append as they are."""
         batch = batches[0]
         header = batch.header
-        if len(batches) > 1 or header.size > _SCREENED_BYTES_MAX or header.codec or header.is_kafka:
+        if len(batches) > 1 or header.size > SCREENED_BYTES_MAX or header.codec or header.is_kafka:
             return False
         records = parse_records(batch.data[header.payload_start :], header.record_count)
         headers = records.headers
@@ -112,7 +112,7 @@ def screen_for(rules: TopicRules, is_registered: IsRegistered) -> PolicyScreen |
 
 
 # A sender repeats the names of its headers. Each entry has copies from one screened batch.
-@lru_cache(maxsize=_CACHED_NAMES_BYTES // _SCREENED_BYTES_MAX)
+@lru_cache(maxsize=_CACHED_NAMES_BYTES // SCREENED_BYTES_MAX)
 def _may_mask_by_name(mask: RecordMask, names: bytes, ends: bytes) -> bool:
     return any(
         len(name) > _NAME_LENGTH_MAX or mask.header_name_match(name) or mask.finder.may_find(name)

@@ -35,6 +35,8 @@ _RECORDS_PER_SCHEMA = 25
 # The mean interval between two lookups of a partition's end offset.
 _ASK_S = 0.4
 NO_ERROR = 0
+#: The label that names the sender of a pushed line.
+SENDER_LABEL = "sender"
 
 
 def client_process(world: World, name: str) -> Process:
@@ -380,6 +382,8 @@ class Reader:
             self.history.note_anomaly("corrupt-read", f"{self._key}: {error}")
             raise UnavailableError("what was read is damaged") from error
         self._last_epoch = decoded.leader_epoch
+        if len({dict(one.headers or ()).get(SENDER_LABEL) for one in decoded.records} - {None}) > 1:
+            self.world.count("shared_batches_read")
         self._received(decoded.records)
         self.next_offset = decoded.next_offset
 

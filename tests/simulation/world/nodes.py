@@ -34,6 +34,7 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.config import ShardConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.kafka.routes import node_routes
+from millstream_server.logs.ingestion.loki.receiver import LokiReceiver
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig, RestoreConfig
 from millstream_server.node.broker_app import BrokerApp
@@ -41,8 +42,10 @@ from millstream_server.node.coordinator_app import CoordinatorApp
 from millstream_server.queues.serving.front import QueueFront
 from millstream_server.queues.state.settings import QueueConfig
 from millstream_server.runtime.identity import NodeIdentity
+from millstream_server.runtime.rpc.gathering import Gathering
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.folders import make_durable_folder
+from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.storage.model.errors import StorageError
 from tests.fakes.authorizer import open_authorizer
 from tests.fakes.memory_files import MemoryFiles
@@ -66,6 +69,7 @@ if TYPE_CHECKING:
 
 CLUSTER_ID = "simulated"
 _PORT = 9092
+_LINGER_MS = 50
 LOG_PATH = "/data/log"
 _SEALED_SUFFIXES = (".outline", ".parquet", ".search")
 _STOP_S = 30.0
@@ -413,6 +417,10 @@ class BrokerMachine(Machine):
         table = CallTable(server)  # type: ignore[arg-type]
         public.register(table)
         app.register(table)
+        table.gathering = self._gathering = Gathering(_LINGER_MS)
+        # The pushes are too small to start the converter's thread.
+        pushes = LokiReceiver(CollectorRegistry(), ThreadedConverter(class_bounds_bytes=()))
+        pushes.accept(table, app.line_store, app.counters)
         self.serve_transactions(process, view, table)
         self.serve_queues(process, view, table)
         self.app, self.view, self._public, self._server = app, view, public, server
@@ -424,6 +432,7 @@ class BrokerMachine(Machine):
 
     async def stop_roles(self) -> None:
         """See ``Machine``."""
+        self._gathering.stop()
         await self.stop_queues()
         await self.app.stop()
         self.stop_kafka()

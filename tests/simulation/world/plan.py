@@ -254,6 +254,8 @@ class Plan:
     backup: BackupPlan | None = None
     # True if its writers send values that policies mask and drop.
     has_policies: bool = False
+    # True if quiet senders push log lines to its topics.
+    has_pushes: bool = False
     queue: QueuePlan | None = None
     # True if the SDK's producers and queue workers use every public call, and cancel some.
     varies_calls: bool = False

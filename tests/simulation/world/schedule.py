@@ -35,6 +35,7 @@ from tests.simulation.world.loop import Deadlock
 from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan, TopicPlan, WriterPlan
 from tests.simulation.world.process import Process
 from tests.simulation.world.promises import Promises
+from tests.simulation.world.pushes import Pushers, locate_pushed_lines
 from tests.simulation.world.queues.workload import Queue
 from tests.simulation.world.quorum import QuorumFaults
 from tests.simulation.world.sealing.copy_faults import CopyFaults
@@ -190,7 +191,7 @@ class _Schedule:
         )
         self._copy_faults = CopyFaults(world, self._strike)
         self._branches = Branches(world)
-        self._writers: list[Writer | KafkaWriter] = []
+        self._writers: list[Writer | KafkaWriter | Pushers] = []
         self._readers: list[Reader | KafkaReader] = []
         self._unreplicated = {one.name for one in plan.topics if one.replication_factor == 1}
         if plan.has_wrong_clocks:
@@ -278,6 +279,8 @@ class _Schedule:
     def _start_clients(self) -> None:
         self._writers = [self._new_writer(*one) for one in enumerate(self._plan.writers, 1)]
         self._writers += self._queue.writers
+        if self._plan.has_pushes:
+            self._writers += [Pushers(self._world, self.history, one) for one in self._plan.topics]
         self._add_readers()
         for client in (*self._writers, *self._readers):
             client.start()
@@ -620,6 +623,8 @@ class _Schedule:
         self._invariants.look_at_logs()
         self._branches.note("producers_compared", self._invariants.producers_match_logs())
         self._branches.note("14: log cut to agree with its leader", self._invariants.truncations)
+        if self._plan.has_pushes:
+            locate_pushed_lines(self.history)
         keys: dict[Hashable, LogKey] = {self._name_of(key): key for key in self._promises.keys}
         excused = {
             send

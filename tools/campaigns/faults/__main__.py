@@ -25,8 +25,8 @@ Variables:
 Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
 and fails, if it injected no fault, if less than a tenth of the offered records were acknowledged,
 if its processors committed no output, if no incident was acknowledged, if no job was accepted, if
-no record was sealed or left only in the archive, if no follower copied a sealed segment, or if
-no record with a schema was found.
+no record was sealed or left only in the archive, if no follower copied a sealed segment, if no
+record with a schema was found, or if no pushes shared a batch.
 """
 
 import os
@@ -120,6 +120,8 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         void.append("no archived segment was evicted")
     if not world.counts[f"events-found-in-{FSYNC}"]:
         void.append("no record with a schema was found")
+    if not world.counts["shared-batches"]:
+        void.append("no pushes shared a batch")
     if verdict.alerts and not verdict.alerts["incidents"]:
         void.append("no incident was acknowledged")
     if verdict.queue and not verdict.queue["accepted"]:

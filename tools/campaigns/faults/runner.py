@@ -20,6 +20,7 @@ from tools.campaigns.faults.client_faults import complete_replicas, group_lag
 from tools.campaigns.faults.copy_counts import CopyCounts
 from tools.campaigns.faults.events import Events
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
+from tools.campaigns.faults.pushes import Pushes
 from tools.campaigns.faults.queues.workload import Queue
 from tools.campaigns.faults.schedule import Plan, Planned, draw
 from tools.campaigns.faults.schemas import Registrations
@@ -68,6 +69,7 @@ class Campaign:
         self.copies = CopyCounts(self.world)
         self.schemas = Registrations(self.world, plan.seed)
         self.events = Events(self.world)
+        self.pushes = Pushes(self.world, plan.seed)
         self.backups = Backups(self.world, self.events, plan.seed) if plan.backups else None
         self.alerts = Alerts(self.world, plan.seed) if plan.alerts else None
         self.queue = Queue(self.world, plan.seed) if plan.queues else None
@@ -81,6 +83,7 @@ class Campaign:
             elections.start()
             self.copies.start()
             self.schemas.start()
+            self.pushes.start()
             self.events.start(late_s=plan.seconds / 2)
             if backups:
                 backups.start()
@@ -109,6 +112,7 @@ class Campaign:
                 self.say("waiting for the alert of the stuck group")
                 problems += _finish_consumers(alerts.consumers)
             self.say("stopping the clients")
+            self.pushes.stop()
             problems += self.schemas.finish()
             problems += self._end_clients()
             problems += self.events.finish()
@@ -135,6 +139,7 @@ class Campaign:
                 alerts,
                 self.queue,
                 self.schemas,
+                self.pushes,
                 seconds=seconds,
                 healed_s=self.healed_s,
             )
@@ -145,6 +150,7 @@ class Campaign:
             elections.stop()
             self.copies.stop()
             self.schemas.stop()
+            self.pushes.stop()
             self.events.stop()
             if backups:
                 backups.stop()

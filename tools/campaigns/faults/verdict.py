@@ -25,6 +25,7 @@ from tools.campaigns.faults.alerts.workload import Alerts
 from tools.campaigns.faults.archive_checks import archived_entries
 from tools.campaigns.faults.backups.leaks import SEALED
 from tools.campaigns.faults.backups.workload import Backups
+from tools.campaigns.faults.pushes import Pushes
 from tools.campaigns.faults.queues.workload import Queue
 from tools.campaigns.faults.schedule import Plan
 from tools.campaigns.faults.schemas import Registrations
@@ -112,6 +113,7 @@ def reach_verdict(
     alerts: Alerts | None,
     queue: Queue | None,
     schemas: Registrations,
+    pushes: Pushes,
     *,
     seconds: float,
     healed_s: float,
@@ -136,6 +138,7 @@ def reach_verdict(
         _take(verdict, anomaly)
     _explain_unread(verdict, world, reading.history, excuse)
     _take_named(verdict, schemas.anomalies())
+    _take_named(verdict, pushes.anomalies())
     if backups:
         _take_named(verdict, backups.anomalies(reading.history, schemas))
     if alerts:

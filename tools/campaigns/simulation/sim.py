@@ -7,7 +7,7 @@ Variables, in addition to those of ``simulated.py``:
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
   ``copies``, ``archive``, ``backups``, ``clones``, ``policies``, ``queues``, ``clocks``, ``calls``,
-  ``consumers``, ``schemas``, or one scene from a ``scenes.py`` or ``*plans.py`` below
+  ``consumers``, ``schemas``, ``pushes``, or one scene from a ``scenes.py`` or ``*plans.py`` below
   ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
@@ -32,6 +32,7 @@ from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compaction
 from tests.simulation.world.policies.plans import POLICY_SCENES, with_policies
 from tests.simulation.world.power_plan import draw_power_plan
+from tests.simulation.world.pushes import draw_push_plan
 from tests.simulation.world.queues.plans import QUEUE_SCENES, draw_queue_plan
 from tests.simulation.world.scenes import SCENES, draw_scene
 from tests.simulation.world.schedule import Report
@@ -65,6 +66,7 @@ _KINDS = (
     "clocks",
     "calls",
     "schemas",
+    "pushes",
 )
 _ALL_SCENES = (
     SCENES
@@ -96,6 +98,7 @@ _WITH_CLOCKS = 5
 # Of every 200 seeds.
 _WITH_POLICIES = (103, 108, 129, 148, 163, 188)
 _WITH_SCHEMAS = (141, 181)
+_WITH_PUSHES = (48, 50, 88, 124, 170)
 _WITH_COPY_SCENES = (43, 44, 58, 81, 84, 123, 149, 164, 172)
 _WITH_VARIED_CALLS = (52, 90, 92, 98, 130, 132)
 _WITH_DELETION_SCENES = (45, 85, 101, 125, 161, 185)
@@ -188,6 +191,8 @@ def _schedules_without_events(kind: str, *, faults: bool, replicas: int) -> Call
     if kind == "backups":
         usual = _draw_with_any_storage if faults else partial(draw_plan, faults=False)
         return lambda seed: with_backups(usual(seed))
+    if kind == "pushes":
+        return partial(draw_push_plan, faults=faults)
     if kind == "schemas":
         return lambda seed: with_schemas(draw_plan(seed, faults=faults))
     if kind == "policies":
@@ -216,6 +221,8 @@ def _draw(seed: int) -> Plan:
         return _draw_with_policies(seed)
     if seed % 200 in _WITH_SCHEMAS:
         return with_schemas(draw_plan(seed))
+    if seed % 200 in _WITH_PUSHES:
+        return draw_push_plan(seed)
     if seed % 200 in _WITH_VARIED_CALLS:
         return draw_varied_plan(seed)
     if seed % 200 in _WITH_QUEUES:

@@ -45,6 +45,7 @@ def line_service_with(
         lambda request: topics([topic_of(request)]),
         api=api,
         quotas=WRITING,
+        gathers=True,
         request_bytes_max=BODY_BYTES_MAX,
         http_paths=http_paths,
     )

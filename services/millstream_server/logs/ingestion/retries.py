@@ -21,6 +21,7 @@ from typing import Any, TypeVar
 from millstream.transport.tracebacks import release_traceback
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.ingestion.lost_responses import LostResponses
+from millstream_server.logs.ingestion.shared_batches import SharedBatches
 from millstream_server.logs.ingestion.stored_requests import StoredRequests, TopicIds
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineWriter
 from millstream_server.runtime.rpc.callers import Caller
@@ -63,6 +64,7 @@ class RetryFilter:
     def __init__(self, store: LineStore, count_retry: Callable[[], None]) -> None:
         self.store = store
         self._count_retry = count_retry
+        self._shared = SharedBatches(store.publisher.publish_lines)
         self._stored = StoredRequests()
         self._in_progress: dict[bytes, Attempt] = {}
         self._lost: LostResponses[Attempt] = LostResponses()
@@ -108,7 +110,7 @@ class RetryFilter:
     ) -> _Response | None:
         key = b""
         try:
-            with self.store.writer(caller, memory_bytes) as writer:
+            with self.store.writer(caller, memory_bytes, self._shared) as writer:
                 if len(content) <= _ON_LOOP_BYTES_MAX:
                     key = _key_of(caller.principal, topic, content)
                 else:

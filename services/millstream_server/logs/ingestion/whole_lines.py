@@ -9,6 +9,10 @@ from typing import NamedTuple, Protocol
 
 from millstream.record.columns import RecordHeaders
 
+#: A leader passes a larger batch to the policies' worker, because screening it would occupy the
+#: event loop for too long.
+SCREENED_BYTES_MAX = 8 * 1024
+
 
 class WholeLine(NamedTuple):
     """A record that exceeds its topic's ``max.message.bytes``."""

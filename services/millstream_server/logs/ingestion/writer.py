@@ -31,8 +31,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.rejected_records import accepted_runs, rejected_indexes
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.partition_lines import PartitionLines
+from millstream_server.logs.ingestion.shared_batches import SharedBatches
 from millstream_server.logs.ingestion.stored_requests import TopicIds
-from millstream_server.logs.ingestion.whole_lines import LinePolicies, WholeLine
+from millstream_server.logs.ingestion.whole_lines import SCREENED_BYTES_MAX, LinePolicies, WholeLine
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
@@ -63,6 +64,8 @@ _PERMANENT_FOR_A_RECORD = frozenset(
 # Records are published in portions of at most this size.
 _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
+# A larger batch is not shared. Building it is charged to no client, so it must be quick.
+_SHARED_BYTES_MAX = 64 * 1024
 # The most that the columns of numbers add to a record and to a header in a batch.
 _RECORD_FRAMING_BYTES = 20
 _HEADER_FRAMING_BYTES = 12
@@ -158,16 +161,21 @@ class LineStore(Struct, frozen=True):
     #: Returns the template of the topic for spans. Raises ServiceError if spans are not accepted.
     traces_topic: Callable[[Caller], str]
 
-    def writer(self, caller: Caller, size: int) -> "LineWriter":
-        """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement."""
-        return LineWriter(self, caller, size)
+    def writer(
+        self, caller: Caller, size: int, shared: SharedBatches | None = None
+    ) -> "LineWriter":
+        """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement. With
+        ``shared``, the caller must have no deadline, and ``LineWriter.dropped`` is incomplete."""
+        return LineWriter(self, caller, size, shared)
 
 
 class LineWriter:
     """Publishes the lines of one request, one portion after another, which keeps the order within
     each partition. Its coroutines raise ServiceError UNAVAILABLE after a temporary error."""
 
-    def __init__(self, store: LineStore, caller: Caller, request_bytes: int) -> None:
+    def __init__(
+        self, store: LineStore, caller: Caller, request_bytes: int, shared: SharedBatches | None
+    ) -> None:
         #: The number of lines that can never be stored, and the error of the first.
         self.rejected = 0
         self.first_error: ServiceError | None = None
@@ -178,6 +186,8 @@ class LineWriter:
         self._store = store
         self._caller = caller
         self._request_bytes = request_bytes
+        self._shared = shared
+        self._shared_bytes_max = _SHARED_BYTES_MAX
         self._has_stored = False
         # Half of the request size limit is reserved for the request's other fields.
         self._portion_bytes_max = min(_PORTION_BYTES, store.request_bytes_max // 2)
@@ -219,6 +229,8 @@ class LineWriter:
         topic, topic_settings = found
         partition = store.publisher.partition_for(topic, source.partition_key)
         has_policies = topic.topic_id in store.policies.topic_ids
+        if has_policies:  # Sharing must not make a batch need the worker.
+            self._shared_bytes_max = SCREENED_BYTES_MAX
         return LineTarget(source, partition, topic_settings, topic.topic_id, has_policies)
 
     async def apply_policies(self, target: LineTarget, line: WholeLine) -> WholeLine | None:
@@ -341,21 +353,30 @@ class LineWriter:
 
     def _flush(self) -> Awaitable[object]:
         portion = self._portion
+        size = self._portion_bytes
         self._portion = {}
         self._portion_records = self._portion_bytes = 0
-        calls = list(map(self._publish, portion, portion.values()))
+        calls = [self._publish(destination, lines, size) for destination, lines in portion.items()]
         return calls[0] if len(calls) == 1 else results_of(calls)
 
-    async def _publish(self, destination: tuple[str, int], records: PartitionLines) -> None:
-        """Publish records. If the leader rejects them because of invalid records, publish the
-        others. Unless it names the invalid ones, halve the records until these are alone."""
+    async def _publish(
+        self, destination: tuple[str, int], records: PartitionLines, size: int | None = None
+    ) -> None:
+        """Publish records, which may share a batch if ``size`` bounds their bytes. If the leader
+        rejects them because of invalid records, publish the others. Unless it names the invalid
+        ones, halve the records until these are alone."""
         topic, partition = destination
+        caller = self._caller
+        shared = self._shared
         try:
-            # Other partitions add to the count during the wait, so it is read afterwards.
-            count = await self._store.publisher.publish_lines(
-                topic, partition, records, self._caller
-            )
-            self.dropped += count
+            if not (
+                shared
+                and size
+                and await shared.publish(destination, records, caller, size, self._shared_bytes_max)
+            ):
+                # Other partitions add to the count during the wait, so it is read afterwards.
+                count = await self._store.publisher.publish_lines(topic, partition, records, caller)
+                self.dropped += count
             self._has_stored = True
             return
         except ServiceError as error:

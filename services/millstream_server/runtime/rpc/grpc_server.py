@@ -132,8 +132,13 @@ class GrpcServer:
         for name in (STARTUP, READY, *services):
             self._health.set(name, serving=False)
         for server in self._servers:
-            server.on_closed, server.on_failed = self.on_closed, self.on_failed
+            server.on_closed, server.on_failed = self._closed, self.on_failed
             await server.start()
+
+    def _closed(self, peer: str) -> None:
+        if self.table.gathering is not None:
+            self.table.gathering.disconnected(peer)
+        self.on_closed(peer)
 
     async def set_serving(self, *names: str, serving: bool = True) -> None:
         """Set the health of these entries to SERVING or NOT_SERVING."""

@@ -87,6 +87,8 @@ class MethodRow(Struct, frozen=True):
     throttled_as: Reason = Reason.THROTTLED
     #: True if an overloaded node serves the call before the other calls of clients.
     urgent: bool = False
+    #: True if a unary call may wait briefly for the calls of other clients: see ``gathering``.
+    gathers: bool = False
     #: True if a unary call may wait for long. Like a stream, it ends if its caller loses access.
     long_poll: bool = False
     #: Replaces the port's size limit of a request. A higher limit also needs ``parse``.

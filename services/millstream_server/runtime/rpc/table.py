@@ -8,7 +8,7 @@ from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters 
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from contextlib import aclosing
 from functools import cached_property, partial
 from typing import Any, Protocol
@@ -25,6 +25,7 @@ from millstream_server.runtime.rpc.audit import Names
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context
 from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_and_trailers, code_of
 from millstream_server.runtime.rpc.gate import CallGate, CallThrottle, CheckedStream
+from millstream_server.runtime.rpc.gathering import Gathering
 from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
 from millstream_server.runtime.rpc.older_nodes import forwarded_without_client
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
@@ -83,6 +84,8 @@ class CallTable:
         self.gate: CallGate | None = None
         #: Set it before the server starts. Without it, no quotas apply.
         self.throttle: CallThrottle | None = None
+        #: Set it before the server starts. Without it, no call waits for other calls.
+        self.gathering: Gathering | None = None
         #: While this is set, it precedes the calls of clients, and may raise ServiceError.
         self.precondition: Callable[[], None] | None = None
         #: The full names of the services that were added.
@@ -190,7 +193,7 @@ class _MethodWrapper:
     def method_handler(self, callers: Callers) -> grpc.RpcMethodHandler[Any, Any]:
         _, create = _KINDS[self._reads_stream, self._writes_stream]
         handler: grpc.RpcMethodHandler[Any, Any] = create(
-            partial(self._serve, callers),
+            partial(self._gather if self._row.gathers else self._serve, callers),
             request_deserializer=self._read if self._reads_stream else None,
             response_serializer=self._serialize if self._writes_stream else None,
         )
@@ -225,6 +228,14 @@ class _MethodWrapper:
     def _serialize(self, response: Any) -> bytes:
         self._metrics.sent += 1
         return response if type(response) is bytes else response.SerializeToString()
+
+    def _gather(self, callers: Callers, data: Any, context: Context) -> Awaitable[bytes | None]:
+        """The wait precedes all other steps, because each is faster if many calls repeat it."""
+        serve = partial(self._serve, callers, data, context)
+        gathering = self._table.gathering
+        if gathering is None or isinstance(data, ServiceError):
+            return serve()
+        return gathering.run(context.peer(), len(data), context.time_remaining(), serve)
 
     async def _serve(self, callers: Callers, data: Any, context: Context) -> bytes | None:
         """Serve one call. If the method has a single request, ``data`` is its bytes, a

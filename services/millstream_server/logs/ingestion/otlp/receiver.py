@@ -34,6 +34,7 @@ def _service(signal: Signal, handler: Callable[..., Any]) -> ServiceRows:
         quotas=WRITING,
         # Every exporter retries after UNAVAILABLE, but some drop logs after THROTTLED.
         throttled_as=Reason.UNAVAILABLE,
+        gathers=signal is not METRICS,
         request_bytes_max=EXPORT_BYTES_MAX,
         http_paths=(signal.http_path,),
     )
