@@ -14,6 +14,7 @@ from tests.simulation.world.world import World
 
 # The branches of sealing, archiving and backups, by the name of the world's counter.
 _COUNTED = {
+    "shared_batches_read": "11: pushes shared a batch",
     "seals": "16: segments sealed",
     "seals_with_aborts": "16: aborted transaction sealed",
     "merges": "16: sealed segments merged",
