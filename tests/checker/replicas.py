@@ -8,7 +8,7 @@ from pathlib import Path
 
 from millstream.record import iterate_frames, parse_header
 from millstream.record.batch import BROKER_BYTES
-from tests.checker.stored_logs import Entry, decoded_batches, entries_of, segments_in_use
+from tests.checker.stored_logs import Entry, entries_of, segments_in_use
 
 # The fields that differ between replicas: header_crc (a tag and four bytes) and the synced end
 # offset (a tag and eight bytes).
@@ -41,11 +41,6 @@ class ReplicaFiles:
         yield from map(_as_batch, archived[: self.start_offset])
         for name in segments_in_use(self._names):
             yield from map(_as_batch, entries_of(name, self._names, self._read))
-
-    def decoded_batches(self) -> Iterator[list[Entry]]:
-        """Yield the entries of each batch that is not sealed. Raises ValueError."""
-        for data in map(self._read, segments_in_use(self._names)):
-            yield from (entries for _, entries in decoded_batches(data))
 
     def _read(self, name: str) -> bytes:
         assert self.folder is not None

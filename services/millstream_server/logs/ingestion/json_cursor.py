@@ -22,6 +22,7 @@ PARSED_BYTES_MAX = 4 * 1024 * 1024
 # Each pattern has bounded repetitions, so that one match never holds the GIL for long.
 _SPACE = re.compile(rb"[ \t\r\n]{1,65536}+")
 _SCALAR = re.compile(rb"[\w+.-]{1,1024}+")
+_PLAIN_NAME = re.compile(rb' ?"(\w{1,64}+)":')
 _IN_STRING = re.compile(rb'(?:[^"\\]{1,1024}+|\\.){0,256}+', re.DOTALL)
 # Everything up to the next bracket, or up to a string that is long or has escapes.
 _BETWEEN_BRACKETS = re.compile(rb'(?:[^"\[\]{}]{1,1024}+|"[^"\\]{0,1024}+"){0,256}+')
@@ -64,6 +65,10 @@ class JsonCursor:
     def names(self) -> Iterator[str]:
         """Yield the names in the object at the cursor. The caller must consume each value."""
         for _ in self._members(b"{", b"}"):
+            if plain := _PLAIN_NAME.match(self._data, self._at):
+                self._at = plain.end()
+                yield plain[1].decode()
+                continue
             name = self.value()
             if name[0] != _QUOTE or len(name) > _NAME_BYTES_MAX:
                 raise self._expected("the name of a field")
@@ -131,15 +136,17 @@ class JsonCursor:
             raise self._expected("the end of the document")
 
     def _members(self, opening: bytes, closing: bytes) -> Iterator[None]:
-        if self._take(b"null"):  # Protobuf's JSON mapping treats it as an absent field.
-            return
-        self._expect(opening)
+        if not self._take(opening):
+            if self._take(b"null"):  # Protobuf's JSON mapping treats it as an absent field.
+                return
+            raise self._expected(repr(opening.decode()))
         if self._take(closing):
             return
         yield
-        while self._take(b","):
+        while not self._take(closing):
+            if not self._take(b","):
+                raise self._expected(repr(closing.decode()))
             yield
-        self._expect(closing)
 
     def _end_of_string(self, at: int) -> int:
         data = self._data
@@ -171,7 +178,8 @@ class JsonCursor:
             self._at = space.end()
 
     def _take(self, token: bytes) -> bool:
-        self._skip_space()
+        if self._data[self._at : self._at + 1].isspace():
+            self._skip_space()
         found = self._data.startswith(token, self._at)
         if found:
             self._at += len(token)
