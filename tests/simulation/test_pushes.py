@@ -1,15 +1,12 @@
 """Pushes that share batches keep their promises under faults."""
 
-import pytest
-
 from tests.simulation.world.pushes import draw_push_plan
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
 
 
-@pytest.mark.parametrize("seed", [1])
-def test_pushes_in_shared_batches_are_stored_once_and_in_order(seed: int) -> None:
-    plan = draw_push_plan(seed)
+def test_pushes_in_shared_batches_are_stored_once_and_in_order() -> None:
+    plan = draw_push_plan(1)
     report = play(plan)
     assert report.violations == [], tell(plan, report)
     assert report.faults

@@ -10,8 +10,9 @@ from http.client import HTTPConnection, HTTPException
 from itertools import count
 from random import Random
 
-from millstream import Admin, NewTopic
+from millstream import Admin, MillstreamError, NewTopic
 from tests.checker.replicas import ReplicaFiles
+from tests.cluster.restored import committed_values
 from tools.campaigns.faults.world import REPLICAS, World
 
 _TENANT = "pushed"
@@ -35,6 +36,7 @@ class Pushes:
         self._stopping = threading.Event()
         self._threads: list[threading.Thread] = []
         self._acknowledged: set[Push] = set()
+        self._stored: list[Push] = []
         self._topic_id = b""
 
     def start(self) -> None:
@@ -56,19 +58,28 @@ class Pushes:
         for thread in self._threads:
             thread.join()
 
+    def finish(self) -> list[str]:
+        """Stop the senders, and read their lines from the healed cluster. Return problems."""
+        self.stop()
+        servers = self._world.cluster.bootstrap_servers
+        try:
+            values = committed_values(_TOPIC, bootstrap_servers=servers)
+        except MillstreamError as error:
+            return [f"could not read the pushed lines: {error}"]
+        self._stored = list(map(_push_of, values.values()))
+        self._world.counts["pushes-acknowledged"] = len(self._acknowledged)
+        return []
+
     def anomalies(self) -> Iterator[tuple[str, str]]:
-        """Check the log of each stopped broker, and count the batches with several senders."""
-        counts = self._world.counts
-        counts["pushes-acknowledged"] = len(self._acknowledged)
-        for broker, folder in self._world.data_folders().items():
-            batches = [
-                [_push_of(entry.value) for entry in entries]
-                for entries in ReplicaFiles(folder, self._topic_id, 0).decoded_batches()
-            ]
-            counts["shared-batches"] = sum(len(batch) > 1 for batch in batches)
-            stored = [push for batch in batches for push in batch]
-            for name, pushes in push_anomalies(self._acknowledged, stored).items():
-                yield name, f"{len(pushes)} pushes on {broker}, such as {pushes[:10]}"
+        """Yield the name and the details of each anomaly."""
+        for name, pushes in push_anomalies(self._acknowledged, self._stored).items():
+            yield name, f"{len(pushes)} pushes, such as {pushes[:10]}"
+
+    def shared_batch_count(self) -> int:
+        """Return the number of batches with several pushes. The brokers must have stopped."""
+        folders = self._world.data_folders().values()
+        logs = (ReplicaFiles(folder, self._topic_id, 0).batches() for folder in folders)
+        return max(sum(end - begin > 1 for begin, end, _ in batches) for batches in logs)
 
     def _send(self, sender: int, address: str) -> None:
         random = Random(f"{self._seed} {sender}")

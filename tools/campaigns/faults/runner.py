@@ -112,7 +112,7 @@ class Campaign:
                 self.say("waiting for the alert of the stuck group")
                 problems += _finish_consumers(alerts.consumers)
             self.say("stopping the clients")
-            self.pushes.stop()
+            problems += self.pushes.finish()
             problems += self.schemas.finish()
             problems += self._end_clients()
             problems += self.events.finish()

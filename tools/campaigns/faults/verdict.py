@@ -139,6 +139,7 @@ def reach_verdict(
     _explain_unread(verdict, world, reading.history, excuse)
     _take_named(verdict, schemas.anomalies())
     _take_named(verdict, pushes.anomalies())
+    world.counts["shared-batches"] = pushes.shared_batch_count()
     if backups:
         _take_named(verdict, backups.anomalies(reading.history, schemas))
     if alerts:

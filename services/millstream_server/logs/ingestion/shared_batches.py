@@ -76,6 +76,7 @@ class SharedBatches:
         finally:
             for waiter, outcome in zip(batch.waiters, batch.outcomes(failure), strict=True):
                 _settle(waiter, outcome)
+            batch.waiters.clear()  # The traceback of a waiter's error will refer to the batch.
 
 
 def _settle(waiter: asyncio.Future[bool], outcome: Outcome) -> None:

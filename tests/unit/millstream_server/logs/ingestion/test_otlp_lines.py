@@ -211,6 +211,7 @@ class CollectingWriter:
     """Replaces the store and its writer. A worker's task runs in this process."""
 
     def __init__(self, bytes_max):
+        self.publisher = Mock()
         self.bytes_max = bytes_max
         self.stored = []
         self.tasks = 0
@@ -218,7 +219,7 @@ class CollectingWriter:
         self.first_error = None
         self.topic_ids = ()
 
-    def writer(self, caller, size):
+    def writer(self, caller, size, shared):
         return nullcontext(self)
 
     async def target(self, source):
