@@ -13,18 +13,27 @@ _DOWNLOAD_BYTES = 2 * 1024 * 1024
 async def check_object(store: ObjectStore, folder: PartitionFolder, ref: ObjectRef) -> None:
     """Raise StoreError unless the store returns exactly the object's content."""
     key = folder.key(ref.name)
-    size_bytes = await store.size(key)
+    if ref.size_bytes <= _DOWNLOAD_BYTES:  # One request shows both the size and the content.
+        content = await store.get(key)
+        _check_size(store, key, ref, len(content))
+        checksum = google_crc32c.value(content)
+    else:
+        _check_size(store, key, ref, await store.size(key))
+        checksum = 0
+        for position in range(0, ref.size_bytes, _DOWNLOAD_BYTES):
+            length = min(_DOWNLOAD_BYTES, ref.size_bytes - position)
+            data = await store.get_range(key, position, length)
+            checksum = google_crc32c.extend(checksum, bytes(data))
+    if checksum != ref.crc32c:
+        raise StoreError(StoreErrorCause.CORRUPT, f"{store.url}/{key} does not match its checksum")
+
+
+def _check_size(store: ObjectStore, key: str, ref: ObjectRef, size_bytes: int) -> None:
     if size_bytes != ref.size_bytes:
         raise StoreError(
             StoreErrorCause.CORRUPT,
             f"{store.url}/{key} has {size_bytes} bytes instead of {ref.size_bytes}",
         )
-    checksum = 0
-    for position in range(0, size_bytes, _DOWNLOAD_BYTES):
-        data = await store.get_range(key, position, min(_DOWNLOAD_BYTES, size_bytes - position))
-        checksum = google_crc32c.extend(checksum, bytes(data))
-    if checksum != ref.crc32c:
-        raise StoreError(StoreErrorCause.CORRUPT, f"{store.url}/{key} does not match its checksum")
 
 
 async def find_defect(

@@ -51,6 +51,12 @@ class BackupLoader:
         """Return a partition's manifest."""
         return await self._documents.load(folder, ref, decode_manifest)
 
+    def keep_manifest(
+        self, folder: PartitionFolder, ref: ObjectRef, manifest: BackupManifest
+    ) -> None:
+        """Cache a manifest that has just been stored, so that the next round need not read it."""
+        self._documents.keep(folder.key(ref.name), manifest, ref.size_bytes)
+
     async def page(self, folder: PartitionFolder, ref: PageRef) -> Sequence[BackupEntry]:
         """Return the entries of a page."""
         return await self._documents.load(folder, ref.page, decode_entries)

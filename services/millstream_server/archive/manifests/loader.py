@@ -125,7 +125,7 @@ class ManifestLoader:
             except PageNeededError as error:
                 needed = error.ref
             pages[needed.page.name] = await self.page(folder, needed)
-        self._keep(folder.key(revision.head.name), revision.head, revision.pointer.head_bytes)
+        self.keep(folder.key(revision.head.name), revision.head, revision.pointer.head_bytes)
         return revision
 
     async def load(
@@ -159,10 +159,11 @@ class ManifestLoader:
         with decoding(self._store, key):
             ref.verify(data)
             decoded = decode(data)
-        self._keep(key, decoded, len(data))
+        self.keep(key, decoded, len(data))
         return decoded
 
-    def _keep(self, key: str, decoded: object, size_bytes: int) -> None:
+    def keep(self, key: str, decoded: object, size_bytes: int) -> None:
+        """Cache the content of an object, whose encoded form has this size."""
         if key not in self._cached:
             self._cached[key] = decoded, size_bytes
             self._size_bytes += size_bytes

@@ -285,6 +285,7 @@ class _CopyAttempt:
             ref = previous.manifest
         else:
             ref = await self._objects.put(MANIFEST, encode(manifest))
+            self._objects.loader.keep_manifest(self._objects.folder, ref, manifest)
         total = manifest.total
         live_bytes = 0
         if self._recopied_ms is not None:

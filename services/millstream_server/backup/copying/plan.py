@@ -33,8 +33,9 @@ class BackupLimits(Struct, frozen=True):
     chunk_bytes: int = 4 * 1024 * 1024
     manifest_entries: int = 64
     page_entries: int = 1024
-    # Fewer chunks than this are not merged.
-    merged_chunks: int = 8
+    # Fewer chunks than this are not merged. With the default timers, the archive's segments replace
+    # the chunks of a tiered topic within eleven rounds, so an earlier merge would be wasted.
+    merged_chunks: int = 16
 
 
 class CopyPlan(Struct, frozen=True, kw_only=True):

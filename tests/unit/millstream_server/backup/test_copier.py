@@ -314,3 +314,13 @@ async def test_long_history_costs_few_requests_per_copy(world):
     world.erase(700)
     await world.copy()
     assert sum(world.store.counters.requests.values()) - before <= 12
+
+
+async def test_a_copy_costs_two_requests_until_the_archive_would_have_its_records(monkeypatch):
+    world = BackedUpLog(BackupLimits())
+    monkeypatch.setattr(BackedUpLog, "loader", world.loader)  # A broker keeps its loader.
+    for _ in range(11):
+        world.append()
+        await world.copy()
+    requests = world.store.counters.requests
+    assert (requests["put"], sum(requests.values())) == (22, 22)

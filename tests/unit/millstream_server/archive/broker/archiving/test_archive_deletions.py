@@ -160,7 +160,7 @@ async def test_an_eviction_waits_for_an_archive_that_does_not_respond(unstarted)
     brokers = unstarted
     await brokers.start(check_interval_ms=NEVER_MS, delete_delay_ms=NEVER_MS)
     await brokers.archive()
-    hold = brokers.store.hold("head", ".parquet")
+    hold = brokers.store.hold("get", ".parquet")
     await brokers.configure(local_retention_ms=1)
     await hold.reached.wait()
     await brokers.inspections()
