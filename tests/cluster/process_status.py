@@ -27,6 +27,17 @@ def pss_megabytes(pid: int) -> float:
     return int(words[words.index("Pss:") + 1]) * 1024 / 1e6 if words else 0
 
 
+def written_bytes(pid: int) -> int:
+    """The bytes of the pages that a process and its descendants have made dirty so far. The journal
+    of the file system is not included. Raises OSError if the process is gone."""
+    words = Path(f"/proc/{pid}/io").read_text().split()
+    total = int(words[words.index("write_bytes:") + 1])
+    for child in children(pid):
+        with suppress(OSError):  # It has just exited.
+            total += written_bytes(child)
+    return total
+
+
 def children(pid: int) -> list[int]:
     """The processes that a process's main thread has started. Raises OSError if it is gone."""
     return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))

@@ -168,6 +168,8 @@ def test_bench_server_gets_the_true_answers_from_a_new_store_and_from_a_kept_one
     done = run(ONLY="" if chromium_program() else "searches,steady")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "processors in steady use" in done.stdout
+    assert "bytes written per byte of lines" in done.stdout
+    assert "archive requests per day" in done.stdout
     assert "filled with other variables" in run(RATE="3").stderr
 
     store = json.loads((tmp_path / "store.json").read_text())

@@ -4,9 +4,10 @@ The benchmark first ages a node that has 30 days of retention and a folder as it
 restarts the node with the default timers, and runs these parts, which ONLY selects:
 
 - ``searches``: the CPU time of the console's searches on the otherwise idle server.
-- ``steady``: the processors and the memory in use for SECONDS (by default 120; 320 include a
-  sealing). 50 senders each push once a second. Masks, a drop, parsers, 20 alert rules, an open
-  Overview, the continuous backup and a queue are in use.
+- ``steady``: the processors, the memory, the written bytes and the requests to the archive during
+  SECONDS (by default 120; 320 include a sealing, and 1800 an upload). 50 senders each push once a
+  second. Masks, a drop, parsers, 20 alert rules, an open Overview, the continuous backup and a
+  queue are in use.
 - ``pages``: under the same load, the time from the navigation until a page is complete in Chromium,
   as the median of REPEAT runs (3). FOLDER receives a screenshot of each page.
 

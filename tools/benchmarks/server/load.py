@@ -40,6 +40,8 @@ class Load:
         self._failures = failures
         #: The duration of each push so far, by the column of its server.
         self.pushes_s: dict[str, list[float]] = {name: [] for name in servers.pids}
+        #: The size of the lines of each push so far.
+        self.pushed_bytes: list[int] = []
 
     def start(self, traffic: Traffic) -> None:
         """Create the policies and the rules, and start the senders and a queue's clients."""
@@ -92,6 +94,7 @@ class Load:
             lines = [source.write(program, now_ms) for _ in range(int(rate + random.random()))]
             push = traffic.agents.encoded([entry._replace(pod=pod) for entry, _ in lines])
             post_to_node(push)
+            self.pushed_bytes.append(sum(len(entry.text.encode()) + 1 for entry, _ in lines))
             if post_to_peer:
                 post_to_peer(push.without_tenant())
 

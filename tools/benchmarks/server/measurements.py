@@ -7,7 +7,8 @@ from contextlib import ExitStack, contextmanager
 
 from millstream import Admin
 from millstream_server.alerts.decisions.status import AWAITS_FIELD, DOUBTFUL
-from tests.cluster.process_status import pss_megabytes
+from tests.cluster import scraping
+from tests.cluster.process_status import pss_megabytes, written_bytes
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.goals import add_ratio
 from tools.benchmarks.search.nodes import folder_bytes
@@ -15,6 +16,7 @@ from tools.benchmarks.search.stores import MILLSTREAM, VICTORIA_LOGS
 from tools.benchmarks.search.timing import cpu_seconds_with_workers
 from tools.benchmarks.search.usage import sampled_usage
 from tools.benchmarks.server.ageing import AgedStore
+from tools.benchmarks.server.clock import DAY_MS
 from tools.benchmarks.server.load import Load
 from tools.benchmarks.server.searches import searches_of
 from tools.benchmarks.server.servers import Servers
@@ -80,7 +82,17 @@ class Measurements:
         """Measure the servers under a load that has already started."""
         for durations_s in load.pushes_s.values():
             durations_s.clear()
+        load.pushed_bytes.clear()
+        pids = self._servers.pids
+        before_bytes = {column: written_bytes(pid) for column, pid in pids.items()}
+        before_requests = self._archive_requests()
         self._processors(_STEADY, seconds)
+        received_bytes = max(1, sum(load.pushed_bytes))
+        for column, pid in pids.items():
+            new_bytes = written_bytes(pid) - before_bytes[column]
+            self._add("bytes written per byte of lines", new_bytes / received_bytes, column)
+        new_requests = self._archive_requests() - before_requests
+        self._add("archive requests per day", new_requests / seconds * DAY_MS / 1000)
         for column, durations_s in load.pushes_s.items():
             ordered_s = sorted(durations_s)
             self._add("pushes per second", len(ordered_s) / seconds, column)
@@ -117,6 +129,10 @@ class Measurements:
             self._report.add(
                 f"memory {phase}, MB", usage.peak_megabytes, column=column, at_most=limit
             )
+
+    def _archive_requests(self) -> float:
+        port = self._servers.node.admin_port
+        return sum(scraping.values(port, "millstream_archive_requests_total"))
 
     def _processors(self, name: str, seconds: float) -> None:
         pids = self._servers.pids
