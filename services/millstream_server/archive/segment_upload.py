@@ -76,6 +76,7 @@ class SegmentUpload:
             max_timestamp_ms=max_timestamp_ms,
             append_timestamp_ms=append_timestamp_ms,
             oldest_ms=rows.min_sort_ms,
+            periods_ms=rows.periods_ms,
             parquet=parquet,
             outline=outline,
             index=index,

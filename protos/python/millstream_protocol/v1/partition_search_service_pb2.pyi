@@ -726,7 +726,7 @@ class RemainingSpan(_message.Message):
     is_archived: _builtins.bool
     """The chunk is only in the archive, so its scan mostly waits for downloads."""
     last_append_ms: _builtins.int
-    """No record of the chunk was appended after this time. Unset: not known. Only `StandingCounts.has_spans` asks for it."""
+    """No record of the chunk was appended after this time. Unset: not known. Only standing queries receive it."""
     def __init__(
         self,
         *,

@@ -49,7 +49,7 @@ class BackupChunk(ManifestSpan, frozen=True, kw_only=True):
         return (self.data, self.aborted) if self.aborted else (self.data,)
 
 
-class BackupGap(ManifestSpan, frozen=True, kw_only=True):
+class BackupGap(ManifestSpan, frozen=True, kw_only=True, omit_defaults=False):
     """Deleted records that the backup never saw, or has lost. No transaction crosses its start."""
 
     size_bytes: int = 0

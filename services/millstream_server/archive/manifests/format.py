@@ -20,6 +20,7 @@ from millstream_server.archive.manifests.names import NAME_PATTERN
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochStart
 from millstream_server.storage.model.errors import NewerFormatError
+from millstream_server.storage.model.periods import Periods, union
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 
 FORMAT_VERSION = 1
@@ -54,7 +55,7 @@ def ref_of(stored: StoredObject) -> ObjectRef:
     return ObjectRef(stored.name, stored.size_bytes, stored.crc32c)
 
 
-class ManifestSpan(Struct, frozen=True, kw_only=True, gc=False):
+class ManifestSpan(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """The totals of one or more consecutive segments."""
 
     # The first offset, and the one after the last.
@@ -68,6 +69,8 @@ class ManifestSpan(Struct, frozen=True, kw_only=True, gc=False):
     append_timestamp_ms: int
     # No record sorts before this time in a search. None if that is unknown.
     oldest_ms: int | None
+    # The periods in which the records sort. Release 0.6.0 drops them when it writes a manifest.
+    periods_ms: Periods = ()
 
 
 class ArchivedSegment(ManifestSpan, frozen=True, kw_only=True):
@@ -252,4 +255,5 @@ def total_of(spans: Sequence[ManifestSpan], base_offset: int, end_offset: int) -
             (span.append_timestamp_ms for span in spans), default=NO_TIMESTAMP_MS
         ),
         oldest_ms=min(oldest, default=None) if len(oldest) == len(spans) else None,
+        periods_ms=union([span.periods_ms for span in spans]),
     )

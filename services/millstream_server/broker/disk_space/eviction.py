@@ -16,6 +16,8 @@ from millstream_server.broker.replicas.tiers import deleted_end, evictable_end
 from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
 from millstream_server.broker.resources.disk_shares import tight_below_bytes
+from millstream_server.storage.model.evicted import EvictedTimes
+from millstream_server.storage.model.periods import up_to
 from millstream_server.storage.model.retention import LogPart
 
 _log = structlog.get_logger()
@@ -120,6 +122,9 @@ class Eviction:
                 return 0
             if log.has_evicted and log.evicted_newest_ms is None:  # A repair has lost the bound.
                 log.evicted_newest_ms = max(pointer.max_timestamp_ms, pointer.append_timestamp_ms)
+            if log.evicted_times is None and log.evicted_newest_ms is not None:
+                periods_ms = up_to(log.evicted_newest_ms)
+                log.evicted_times = EvictedTimes(periods_ms, pointer.append_timestamp_ms)
             return log.retention.evict_before(end)
 
         size_bytes = await try_on_writer(self._replicas, log, job) or 0

@@ -24,6 +24,7 @@ from millstream_server.sealing.parquet.layout import (
 )
 from millstream_server.sealing.parquet.pages import encode_values
 from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.parquet.times import separate_periods
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows, is_full
 from millstream_server.sealing.rows.lines import Lines
@@ -87,6 +88,7 @@ class SealedFileWriter:
             size_bytes=int(records.sizes().sum()),
             min_sort_ms=int(sort_ms.min()),
             max_sort_ms=int(sort_ms.max()),
+            separate_periods_ms=separate_periods(sort_ms),
             used_columns=used,
             stored_weight_bytes=weight_bytes,
             leader_epoch=int(epochs[0]) if (epochs == epochs[0]).all() else None,

@@ -15,6 +15,7 @@ from millstream_server.sealing.parquet.derived import read_index
 from millstream_server.sealing.parquet.layout import VALUE_LEAF, value_lengths
 from millstream_server.sealing.parquet.pages import page_table
 from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.parquet.times import covers
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows, sliced
 from millstream_server.sealing.rows.schema import Rows
@@ -123,6 +124,7 @@ def _describes(group: RowGroup, rows: Rows) -> bool:
         (group.first_offset, group.next_offset) == (offsets[0], offsets[-1] + 1)
         and group.row_count == len(offsets)
         and (group.min_sort_ms, group.max_sort_ms) == (sort_ms.min(), sort_ms.max())
+        and covers(group.periods_ms, sort_ms)
         and (group.leader_epoch is None or (epochs == group.leader_epoch).all())
         # Searches and merges skip the keys and the headers that the manifest does not list.
         and (group.has_keys or rows[schema.KEY].null_count == len(offsets))

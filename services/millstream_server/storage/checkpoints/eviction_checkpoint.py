@@ -1,8 +1,9 @@
 """The eviction checkpoint: the file ``evicted``, which describes a log's evicted records.
 
 The payload is JSON: ``{"start_offset": offset, "end_offset": offset, "epochs": [[epoch, start
-offset], …], "newest_ms": time}``. The file is written before the offset checkpoint commits an
-eviction, so it may be ahead of the log.
+offset], …], "newest_ms": time, "times": {"periods_ms": [[first, last], …], "last_append_ms":
+time}}``. The file is written before the offset checkpoint commits an eviction, so it may be ahead
+of the log.
 
 Its start offset and epochs are used only if the directory's checkpoints are lost. Recovery would
 otherwise take the first segment for the start of the log, and the archive would be deleted.

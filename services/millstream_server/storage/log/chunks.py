@@ -11,6 +11,7 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
+from millstream_server.storage.model.periods import Periods
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
 from millstream_server.storage.segment.sealed_segment import SealedSegment
@@ -31,10 +32,12 @@ class StoredChunk(NamedTuple):
     size_bytes: int
     #: An upper bound for its timestamps, or None if the time index has none.
     newest_ms: int | None
-    #: A lower bound for its timestamps. Only sealed segments have one.
+    #: A lower bound for its timestamps, which only the archive and backups store.
     oldest_ms: int | None = None
     #: An upper bound for its append times, if one is known.
     last_append_ms: int | None = None
+    #: The periods of its timestamps. Only sealed segments have them.
+    periods_ms: Periods = ()
 
 
 class _Border(NamedTuple):
@@ -126,9 +129,9 @@ class ChunkFinder:
     def _chunk(self, segment: Segment, low: int, high: int) -> StoredChunk:
         offset_count = segment.tail.next_offset - segment.base_offset
         size = segment.record_bytes * (high - low) // offset_count
-        oldest_ms = segment.oldest_ms if isinstance(segment, SealedSegment) else None
+        periods_ms = segment.periods_ms if isinstance(segment, SealedSegment) else ()
         newest_ms = self._newest_ms(segment)
-        return StoredChunk(low, high, size, newest_ms, oldest_ms, _last_append_ms(segment))
+        return StoredChunk(low, high, size, newest_ms, None, _last_append_ms(segment), periods_ms)
 
     def _in_segment(
         self, segment: Segment, start: int, end: int, bytes_max: int

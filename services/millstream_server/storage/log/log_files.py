@@ -37,7 +37,7 @@ from millstream_server.storage.model.errors import (
     StaleEpochError,
     StorageError,
 )
-from millstream_server.storage.model.evicted import EvictedPart
+from millstream_server.storage.model.evicted import EvictedPart, EvictedTimes
 from millstream_server.storage.model.health import DirectoryHealth
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable
@@ -81,6 +81,7 @@ class LogState(Struct, frozen=True):
     compacted: CompactionCheckpoint = NOT_COMPACTED
     evicted_end: int = 0
     evicted_newest_ms: int | None = None
+    evicted_times: EvictedTimes | None = None
 
 
 class LogFiles:
@@ -109,6 +110,7 @@ class LogFiles:
         self.evicted_end = state.evicted_end
         # An upper bound for their timestamps, or None if it is unknown.
         self.evicted_newest_ms = state.evicted_newest_ms
+        self.evicted_times = state.evicted_times
         # The end offset of the records in the segment files. Followers can read up to here.
         self.written_end_offset = state.end_offset
         # The end offset of the records that are known to be synced to disk.
@@ -257,7 +259,9 @@ class LogFiles:
         except OSError as error:
             raise self.error_for("writing the eviction checkpoint", error) from error
         self.save_starts(part.start_offset, part.end_offset)
-        self.evicted_newest_ms = part.newest_ms  # It must cover every offset that readers see next.
+        # These must cover every offset that readers see next.
+        self.evicted_newest_ms = part.newest_ms
+        self.evicted_times = part.times
         self.evicted_end, self.start_offset = part.end_offset, part.start_offset
 
     def save_starts(self, start_offset: int, evicted_end: int) -> None:

@@ -23,8 +23,13 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.segment_trim import SegmentTrimmer
 from millstream_server.storage.model.config import LogConfig
-from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
-from millstream_server.storage.model.evicted import EvictedPart
+from millstream_server.storage.model.errors import (
+    DiskFullError,
+    NewerFormatError,
+    OffsetOutOfRangeError,
+)
+from millstream_server.storage.model.evicted import EvictedPart, EvictedTimes
+from millstream_server.storage.model.periods import Periods, up_to
 from millstream_server.storage.model.retention import (
     ExpiredPart,
     LogPart,
@@ -37,6 +42,7 @@ from millstream_server.storage.model.retention import (
 from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.batch_spans import BatchSpans
 from millstream_server.storage.segment.scan import CorruptSegmentError
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 from millstream_server.storage.segment.segment import Segment
 
 # The maximum number of segments that one call of ``retain`` checks. Appends wait while the files of
@@ -173,6 +179,8 @@ class LogRetention:
         if files.recovery_point < end:
             self._writer.flush()
         part = EvictedPart.of(files.epochs, files.start_offset, end, self._newest_ms(segments))
+        if part.newest_ms is not None:
+            part = replace(part, times=self._times_of(segments))
         size_bytes = sum(segment.disk_bytes for segment in segments)
         self._remove_below(end, partial(self._save_evicted, part))
         return size_bytes
@@ -185,6 +193,16 @@ class LogRetention:
         newest_ms = ChunkFinder(files).newest_ms(segments)
         earlier_ms = files.evicted_newest_ms if files.has_evicted else newest_ms
         return None if newest_ms is None or earlier_ms is None else max(newest_ms, earlier_ms)
+
+    def _times_of(self, segments: Sequence[Segment]) -> EvictedTimes | None:
+        """Return the times up to the end of the oldest segments, after ``_newest_ms``."""
+        files = self._files
+        parts = list(map(_segment_times, segments))
+        if files.has_evicted:
+            if files.evicted_times is None:
+                return None
+            parts.append(files.evicted_times)
+        return EvictedTimes.of(parts)
 
     def _save_evicted(self, part: EvictedPart) -> None:
         self._snapshot_producers(part.end_offset)
@@ -439,3 +457,13 @@ def _parts_of(segment: Segment, offset: int, end_offset: int, part_bytes: int) -
             min(header.next_offset, end_offset), last.end - position, header.append_timestamp_ms
         )
         position = last.end
+
+
+def _segment_times(segment: Segment) -> EvictedTimes:
+    periods_ms: Periods = ()
+    if isinstance(segment, SealedSegment):
+        # The archive has a verified copy, so an unreadable file must not stop its eviction.
+        with suppress(CorruptSegmentError, NewerFormatError, OSError):
+            periods_ms = segment.load_rows().periods_ms
+    newest_ms = max(segment.max_timestamp_ms, segment.append_timestamp_ms)
+    return EvictedTimes(periods_ms or up_to(newest_ms), segment.append_timestamp_ms)

@@ -182,6 +182,8 @@ class LogRecovery:
                 segment.store.retire()
             self._segments = self._segments or [Segment(self._files, self._folder, SegmentName(0))]
         evicted = self._evicted
+        if evicted and evicted.end_offset < self._evicted_end:
+            evicted = None
         state = LogState(
             SegmentList(self._files, self._folder, self._segments),
             self._start_offset,
@@ -192,7 +194,8 @@ class LogRecovery:
             corruption,
             self._compacted or in_place_of_corrupt(self._end_offset, self._epochs.latest or 0),
             self._evicted_end,
-            evicted.newest_ms if evicted and evicted.end_offset >= self._evicted_end else None,
+            evicted.newest_ms if evicted else None,
+            evicted.times if evicted else None,
         )
         return RecoveredLog(
             state,

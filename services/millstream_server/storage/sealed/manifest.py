@@ -25,6 +25,7 @@ from msgspec import Struct, field, msgpack
 
 from millstream.record import CorruptBatchError
 from millstream_server.storage.model.errors import NewerFormatError
+from millstream_server.storage.model.periods import Periods, union
 
 #: The format of release 0.4.0, whose ``headers`` column has the exact headers of every row.
 FIRST_FORMAT_VERSION = 1
@@ -117,6 +118,13 @@ class RowGroup(Struct, frozen=True, omit_defaults=True):
     schemas: SchemaNote | None = None
     # Those of the used columns ``key_bytes`` and ``value_bytes`` whose rows all have decoded text.
     decoded_columns: frozenset[str] = frozenset()
+    # Set only if the times of the rows have long gaps. Release 0.6.0 did not store them.
+    separate_periods_ms: Periods = ()
+
+    @property
+    def periods_ms(self) -> Periods:
+        """The periods that cover the times of the rows."""
+        return self.separate_periods_ms or ((self.min_sort_ms, self.max_sort_ms),)
 
     @property
     def weight_bytes(self) -> int:
@@ -208,6 +216,11 @@ class ParquetManifest(Struct, frozen=True, omit_defaults=True):
         """No record sorts before this time. None if that is unknown, or if there is no record."""
         times_ms = (group.min_sort_ms for group in self.groups)
         return None if self.undecodable else min(times_ms, default=None)
+
+    @property
+    def periods_ms(self) -> Periods:
+        """The periods in which the records sort. Empty if ``min_sort_ms`` is None."""
+        return () if self.undecodable else union([group.periods_ms for group in self.groups])
 
 
 class Trailer(NamedTuple):

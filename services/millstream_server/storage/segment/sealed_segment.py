@@ -10,6 +10,7 @@ removed before them. An outline without its Parquet file is therefore always cor
 from contextlib import closing, suppress
 from typing import NamedTuple
 
+from millstream_server.storage.model.periods import Periods
 from millstream_server.storage.sealed.jobs import SealedPaths
 from millstream_server.storage.sealed.manifest import (
     CorruptFileError,
@@ -30,10 +31,9 @@ from millstream_server.storage.segment.segment import Segment
 class RowSummary(NamedTuple):
     """The part of a Parquet file's manifest that a broker keeps in memory."""
 
-    # The offset of the first row, and the smallest time by which a search sorts a row. Both are
-    # None in a file without rows, and the time also if a batch cannot be decoded.
+    # The offset of the first row, or None in a file without rows.
     first_offset: int | None
-    oldest_ms: int | None
+    periods_ms: Periods
     parser_version: int
 
 
@@ -80,9 +80,9 @@ class SealedSegment(Segment):
         return self.name != self.parquet_name
 
     @property
-    def oldest_ms(self) -> int | None:
-        """A lower bound for the timestamps, if ``load_rows`` has found one."""
-        return self._rows.oldest_ms if self._rows else None
+    def periods_ms(self) -> Periods:
+        """The periods in which the records sort, if ``load_rows`` has found them."""
+        return self._rows.periods_ms if self._rows else ()
 
     def measure(self) -> None:
         """Read the sizes of the Parquet file and the search index. Raises OSError."""
@@ -106,7 +106,7 @@ class SealedSegment(Segment):
                 raise UnreadableFileError(self.parquet_path, str(error)) from error
             self._rows = RowSummary(
                 manifest.groups[0].first_offset if manifest.groups else None,
-                manifest.min_sort_ms,
+                manifest.periods_ms,
                 manifest.parser.version,
             )
         return self._rows

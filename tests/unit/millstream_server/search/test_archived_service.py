@@ -41,6 +41,8 @@ from tests.waiting import LIMIT_S, until
 pytestmark = pytest.mark.slow
 
 ALL = list(range(40))
+DAY_MS = 86_400_000
+YEAR_MS = 365 * DAY_MS
 
 
 class Tiers(ArchivingBrokers):
@@ -289,3 +291,64 @@ async def test_alerts_find_long_spans_in_both_tiers_and_skip_them_by_their_appen
     assert await window_at(now_ms + hour_ms) == (0,)
     assert not tiers.downloaded()
     assert await window_at(now_ms + 1000) == (40,)
+
+
+async def add_segments_with_wrong_clocks(tiers, now_ms):
+    """Segment N has eight lines from 5 - N days ago, and one each from a year before and after."""
+    for number in range(5):
+        time_ms = now_ms - (5 - number) * DAY_MS
+        await tiers.add_segment(
+            lines(b"request failed", time_ms=time_ms + YEAR_MS)
+            + lines(*[b"request failed"] * 8, time_ms=time_ms)
+            + lines(b"request failed", time_ms=time_ms - YEAR_MS)
+        )
+
+
+def around(time_ms):
+    return {"since": str(time_ms - 1000), "until": str(time_ms + 1000)}
+
+
+async def test_lines_with_a_wrong_year_make_no_search_read_other_segments(tiers, worker):
+    await add_segments_with_wrong_clocks(tiers, NOW_MS)
+    await until(lambda: all(each.periods_ms for each in tiers.log.segments.all[:-1]))
+    for evicted_end in (0, 50):
+        if evicted_end:
+            await tiers.evict_before(evicted_end)
+        worker.tasks.clear()
+        time_ms = NOW_MS - 3 * DAY_MS
+        assert await tiers.offsets(**around(NOW_MS)) == ([], [])
+        assert await tiers.offsets(**around(time_ms)) == ([*range(21, 29)], [])
+        assert await tiers.offsets(**around(time_ms + YEAR_MS)) == ([20], [])
+        assert await tiers.offsets(**around(time_ms - YEAR_MS)) == ([29], [])
+        assert {task.request.start_offset for task in worker.tasks} == {20}
+    assert await tiers.offsets(until=str(NOW_MS), newest_first=True, limit=1) == ([48], [])
+    assert await tiers.offsets(since=str(NOW_MS - 6 * DAY_MS), limit=1) == ([1], [])
+    assert tiers.downloaded() == [0, 2, 4]
+    assert await tiers.offsets(since=str(NOW_MS)) == ([0, 10, 20, 30, 40], [])
+
+
+async def test_recent_searches_and_alerts_need_no_archive_despite_lines_from_the_future(tiers):
+    # The clock of the queries is an hour ahead, so that the evicted lines have arrived long ago.
+    now_ms = int(time.time()) * 1000 + 3_600_000
+    await add_segments_with_wrong_clocks(tiers, now_ms)
+    await tiers.evict_before(20)
+    await tiers.evict_before(50)
+    await tiers.restart()
+    tiers.leader.app.replicas.reader.archived.access.cache.forget("")
+    tiers.store.faults.down = True
+    assert await tiers.offsets(**around(now_ms)) == ([], [])
+    queries = StandingQueries(tiers.leader.app.search.context)
+    query = partial(StandingQuery, topics=("logs",), query="request", step_ms=1000)
+    short = queries.put("short", query(window_ms=60_000), Caller("", ""))
+    try:
+        queries.advance(now_ms, now_ms)
+        await queries.settled("short", LIMIT_S)
+        assert outcome(short.window(now_ms)) == (0,)
+        assert tiers.downloaded() == []
+        tiers.store.faults.down = False
+        long = queries.put("long", query(window_ms=7_200_000), Caller("", ""))
+        queries.advance(now_ms, now_ms)
+        await queries.settled("long", LIMIT_S)
+        assert outcome(long.window(now_ms)) == (5,)
+    finally:
+        await queries.close()

@@ -157,7 +157,7 @@ async def test_the_broker_skips_and_orders_sealed_segments_by_their_times(start,
     node = await start(seal_file_bytes=100)
     for second in range(1, 12):
         await add_segment(node, NOW_MS - 1000 * second)
-    await until(lambda: all(segment.oldest_ms for segment in segments(node)))
+    await until(lambda: all(segment.periods_ms for segment in segments(node)))
     hits, _ = await search(node, since=str(NOW_MS - 5000), until=str(NOW_MS - 4000))
     assert (values_of(hits), len(worker.tasks)) == (VALUES, 1)
     [oldest], _ = await search(node, limit=1)

@@ -27,6 +27,7 @@ from millstream_server.search.scan.sealed.segment import SearchedSegment, Segmen
 from millstream_server.search.scan.sealed.source import SealedRecordSource
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.model.errors import NewerFormatError
+from millstream_server.storage.model.periods import bounds_within
 from millstream_server.storage.sealed.cached import CachedFile, CachedRanges, NotCachedError
 from millstream_server.storage.sealed.manifest import (
     CorruptFileError,
@@ -149,13 +150,16 @@ def _divided(
         parts = range(low, high)
         offsets = source.offsets(parts)
         groups = [segment.groups[number] for number in source.numbers[low:high]]
-        newest_ms = max(group.max_sort_ms for group in groups)
-        oldest_ms = min(group.min_sort_ms for group in groups)
+        bounds_ms = [
+            bound_ms
+            for group in groups
+            for bound_ms in bounds_within(group.periods_ms, unreturned_times(request)) or ()
+        ]
         response.remaining.add(
             start_offset=offsets.start,
             end_offset=offsets.stop,
             size_bytes=source.size_bytes(parts),
-            bound_ms=newest_ms if request.newest_first else oldest_ms,
+            bound_ms=max(bounds_ms) if request.newest_first else min(bounds_ms),
         )
     return response
 

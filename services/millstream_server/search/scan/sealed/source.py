@@ -34,6 +34,7 @@ from millstream_server.search.scan.source import Selection, SourceStep
 from millstream_server.search.scan.unreadable_rows import needs_decoded_keys
 from millstream_server.search.terms.operators import AllOf
 from millstream_server.search.terms.term import Term
+from millstream_server.storage.model.periods import bounds_within
 
 # Each read has a fixed cost, so the field columns of several row groups are read together.
 _GROUPS_PER_READ = 8
@@ -159,12 +160,13 @@ class SealedRecordSource:
     def bound_ms(
         self, parts: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]
     ) -> int | None:
-        """Return the first timestamp of some row groups."""
+        """Return the first timestamp of some row groups, without their periods that are outside of
+        the time range."""
         times_ms: list[int] = []
         for part in parts:
             group = self._groups[part]
             if is_in_offsets(group, offsets):
-                times_ms += group.min_sort_ms, group.max_sort_ms
+                times_ms += bounds_within(group.periods_ms, self._times_ms) or ()
             elif group.first_offset < offsets.stop and offsets.start < group.next_offset:
                 block = self._block([self.numbers[part]])
                 sort_ms = block.sort_ms[within(block.offsets, offsets)]
@@ -215,8 +217,7 @@ class SealedRecordSource:
         for number in numbers:
             group = self._segment.groups[number]
             has_offsets = group.first_offset < offsets.stop and group.next_offset > offsets.start
-            has_times = group.min_sort_ms < times_ms.stop and group.max_sort_ms >= times_ms.start
-            if has_offsets and has_times:
+            if has_offsets and bounds_within(group.periods_ms, times_ms):
                 overlapping.append(number)
         return overlapping
 

@@ -227,14 +227,19 @@ def _rests(chunk: StandingChunk, remaining: Iterable[pb.RemainingSpan]) -> Itera
     """Yield the parts of a chunk that a scan has left over, the newest first.
 
     Timestamps do not limit the ends of spans, but append times do, because a span is sent after
-    its end. A part whose append times are unknown was appended before the newer parts."""
+    its end. A part whose append times are unknown was appended before the newer parts.
+
+    Append times also rule out old parts with lines from the future, if these count on arrival."""
     selection = chunk.selection
     last_end_ms = FAR_MS if chunk.partition.has_spans else NEVER_MS
     for rest in sorted(remaining, key=lambda each: -each.start_offset):
         part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
         part.is_archived = rest.is_archived
         if rest.last_append_ms > 0:
-            last_end_ms = min(last_end_ms, rest.last_append_ms + selection.lead_max_ms)
+            counted_ms = rest.last_append_ms + selection.lead_max_ms
+            last_end_ms = min(last_end_ms, counted_ms)
+            if AHEAD in selection.wrong_clocks:
+                part.bound_ms = min(part.bound_ms, counted_ms)
         if rest.HasField("bound_ms"):
             last_ms = max(rest.bound_ms + selection.shift_max_ms, last_end_ms)
             part.bound_ms = min(part.bound_ms, last_ms)
