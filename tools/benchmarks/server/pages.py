@@ -1,14 +1,19 @@
-"""Measures in Chromium how long the console's pages take to become complete."""
+"""Measures in Chromium how long the console's pages take to become complete.
+
+The CPU times include the opening of the browser's tab, and the server's load during that time.
+"""
 
 from pathlib import Path
 from typing import NamedTuple
 
 from playwright.sync_api import Browser, Error, Page
 
+from tests.cluster.process_status import cpu_seconds
 from tests.console.browser import chromium
 from tools.benchmarks.console.pages import HISTOGRAM, LINES, opened
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.stores import MILLSTREAM
+from tools.benchmarks.search.timing import worker_cpu_seconds
 from tools.benchmarks.server.servers import Servers
 from tools.figures import progress
 
@@ -68,20 +73,37 @@ class PageTimer:
                 except Error as error:
                     self._failures.append(f"page {view.name}: {error.message.splitlines()[0]}")
                     continue
-                for stage in view.pictures:
+                for figure in runs[0]:
+                    has_goal = view.has_goal and figure == f"{_COMPLETE}, s"
                     report.add(
-                        f"page {view.name}, {stage}, s",
-                        *(times_ms[stage] / 1000 for times_ms in runs),
+                        f"page {view.name}, {figure}",
+                        *(run[figure] for run in runs),
                         column=MILLSTREAM,
-                        at_most=_COMPLETE_S_MAX if view.has_goal and stage == _COMPLETE else None,
+                        at_most=_COMPLETE_S_MAX if has_goal else None,
                     )
 
+    def _cpu_seconds(self, browser: Browser) -> dict[str, float]:
+        pid = self._servers.node.pid
+        session = browser.new_browser_cdp_session()
+        processes = session.send("SystemInfo.getProcessInfo")["processInfo"]
+        session.detach()
+        return {
+            "the browser": sum(process["cpuTime"] for process in processes),
+            "the workers": worker_cpu_seconds(pid),
+            "the broker": cpu_seconds(pid),
+        }
+
     def _open(self, browser: Browser, view: _View) -> dict[str, float]:
+        """Return the seconds until each stage, and the CPU times."""
         node, _, clock = self._servers
+        before_s = self._cpu_seconds(browser)
         with opened(browser, node.address, view.route, view.pictures, clock.shift_ms) as shown:
             page, times_ms = shown
             if _read_remaining_fields(page):
                 times_ms[_COMPLETE] = page.evaluate("performance.now()")
+            figures = {f"{stage}, s": time_ms / 1000 for stage, time_ms in times_ms.items()}
+            for name, after_s in self._cpu_seconds(browser).items():
+                figures[f"{name}, CPU s"] = after_s - before_s[name]
             calls = (f"{name} {start:.0f}–{end:.0f}" for name, start, end in page.evaluate(_CALLS))
             progress(f"calls of {view.name}, ms: {', '.join(calls)}")
             errors = page.locator(".notice.bad, .notice:has-text('incomplete')").all_inner_texts()
@@ -89,7 +111,7 @@ class PageTimer:
             if self._screenshots:
                 path = self._screenshots / f"{view.name.lower().replace(' ', '-')}.png"
                 page.screenshot(path=path)
-            return times_ms
+            return figures
 
 
 def _read_remaining_fields(page: Page) -> bool:
