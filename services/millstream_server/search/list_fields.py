@@ -19,7 +19,8 @@ from millstream_server.search.service import Searches
 _TOP_MAX = 1000
 _NAMED_FIELDS_MAX = 100
 _PART_LENGTH_MAX = 1000
-# A provisional list is sent whenever the number of lines has grown by this factor.
+# The next provisional list waits for this time, and until the lines have grown by this factor.
+_PROVISIONAL_MS = 1000
 _PROVISIONAL_GROWTH = 1.25
 
 
@@ -42,7 +43,9 @@ async def list_fields(
     )
     listed_lines = 0
     progress = pb.SearchProgress()
-    with searches.admitted():
+    with searches.admitted() as context:
+        now_ms = context.clock.monotonic_ms
+        due_ms = now_ms()
         for with_prefixes in (False, True):
             totals = FieldTotals(request, with_prefixes=with_prefixes)
             async with aclosing(searches.run(search, caller, totals, request.fields)) as responses:
@@ -51,7 +54,9 @@ async def list_fields(
                         break
                     progress = response.progress
                     has_grown = totals.total_lines > listed_lines * _PROVISIONAL_GROWTH
-                    if request.provisional and has_grown and progress.bytes_remaining:
+                    is_due = has_grown and now_ms() >= due_ms
+                    if request.provisional and is_due and progress.bytes_remaining:
+                        due_ms = now_ms() + _PROVISIONAL_MS
                         listed_lines = totals.total_lines
                         yield await _with_list(totals, progress, provisional=True)
                     else:

@@ -46,6 +46,7 @@ class SearchRequest(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     PROVISIONAL_FIELD_NUMBER: _builtins.int
     FAILED_SPANS_ONLY_FIELD_NUMBER: _builtins.int
+    SKIP_DIAGNOSIS_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, such as `service=shop level>=error "timed out"`. Empty: every record matches."""
     since: _builtins.str
@@ -76,6 +77,8 @@ class SearchRequest(_message.Message):
     """With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it."""
     failed_spans_only: _builtins.bool
     """In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`."""
+    skip_diagnosis: _builtins.bool
+    """Omit the warnings about missing fields and the hints about an empty result, for which the search would have to read further lines."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
@@ -117,10 +120,11 @@ class SearchRequest(_message.Message):
         fields: _abc.Iterable[_builtins.str] | None = ...,
         provisional: _builtins.bool = ...,
         failed_spans_only: _builtins.bool = ...,
+        skip_diagnosis: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "limit", b"limit", "offsets", b"offsets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "failed_spans_only", b"failed_spans_only", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "provisional", b"provisional", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "failed_spans_only", b"failed_spans_only", "fields", b"fields", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "provisional", b"provisional", "query", b"query", "since", b"since", "skip_diagnosis", b"skip_diagnosis", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__limit: _TypeAlias = _typing.Literal["limit"]  # noqa: Y015
     _WhichOneofArgType__limit: _TypeAlias = _typing.Literal["_limit", b"_limit"]  # noqa: Y015
@@ -174,6 +178,7 @@ class SearchCounting(_message.Message):
     TOP_BY_FIELD_NUMBER: _builtins.int
     ALLOW_CUT_FIELD_NUMBER: _builtins.int
     NAME_SERIES_FIELD_NUMBER: _builtins.int
+    TOTALS_FIELD_NUMBER: _builtins.int
     interval_ms: _builtins.int
     """The length of a time bucket, milliseconds. Zero: do not group by time."""
     origin_ms: _builtins.int
@@ -188,6 +193,11 @@ class SearchCounting(_message.Message):
     """
     name_series: _builtins.bool
     """Set `SearchCount.series`. Brokers up to version 0.5.0 ignore it."""
+    totals: _builtins.bool
+    """With `interval_ms`, end the counts with groups for the whole time range, which have no `bucket_start_ms`: one for each returned
+    series, and one without `values` for all hits. The latter is missing if the series overlap or did not all fit into memory.
+    Brokers up to version 0.6.0 ignore it.
+    """
     @_builtins.property
     def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to four fields, named as in a query."""
@@ -210,10 +220,11 @@ class SearchCounting(_message.Message):
         top_by: _builtins.str = ...,
         allow_cut: _builtins.bool = ...,
         name_series: _builtins.bool = ...,
+        totals: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_cut", b"allow_cut", "fields", b"fields", "interval_ms", b"interval_ms", "name_series", b"name_series", "origin_ms", b"origin_ms", "statistics", b"statistics", "top", b"top", "top_by", b"top_by"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_cut", b"allow_cut", "fields", b"fields", "interval_ms", b"interval_ms", "name_series", b"name_series", "origin_ms", b"origin_ms", "statistics", b"statistics", "top", b"top", "top_by", b"top_by", "totals", b"totals"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

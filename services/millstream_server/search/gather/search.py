@@ -365,8 +365,9 @@ class Search:
         if partition.after is not None:
             request.after.timestamp_ms, request.after.nanos, request.after.offset = partition.after
         self._aggregation.ask(request)
-        self._diagnosis.ask(partition.topic, request.probes)
-        self._no_hits.ask(request.probes)
+        if not self._request.skip_diagnosis:
+            self._diagnosis.ask(partition.topic, request.probes)
+            self._no_hits.ask(request.probes)
         response = await self._leaders.search_chunk(partition, request)
         if self._needs_new_leaders:
             reject_old_scan(response)

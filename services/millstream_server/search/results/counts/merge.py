@@ -31,7 +31,7 @@ from millstream_server.search.results.counts.steps import (
     in_portions,
     sorted_in_steps,
 )
-from millstream_server.search.results.counts.table import GroupTable
+from millstream_server.search.results.counts.table import WHOLE_RANGE, GroupTable
 from millstream_server.search.scan.counting.bulk import add_counts, padded_numbers
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
@@ -192,9 +192,17 @@ class CountTotals:
         """Yield the sorted groups in lists that each fit into a response, and None after a step."""
         is_ranked = self._candidates or self._favourites
         group_tests = self._table.group_tests()
+        has_buckets = self._counting.interval_ms > 0
+        has_totals = self._counting.totals and has_buckets
+        has_each_hit_once = self._table.counts and not (is_ranked or self._has_overlaps)
+        overall = None
+        if has_totals and self._fields and has_each_hit_once:
+            overall = yield from self._overall()
         if self._counting.top or is_ranked:
             yield from self._keep_top()
         table = self._table
+        if has_totals:
+            yield from table.add_series_totals()
         scoring = self._scoring
         pace = Pace()
         groups = []
@@ -222,13 +230,14 @@ class CountTotals:
         for bucket_ms, _, names, labels, count, partial, series in (
             yield from sorted_in_steps(groups)
         ):
+            is_total = bucket_ms == WHOLE_RANGE
             group = pb.SearchCount(
                 values=names,
-                bucket_start_ms=bucket_ms if self._counting.interval_ms else None,
+                bucket_start_ms=bucket_ms if has_buckets and not is_total else None,
                 count=count,
                 condition=self._joined(list(starmap(condition_of, enumerate(labels))), labels),
-                bucket_total=self._bucket_totals[bucket_ms],
-                statistics=self._plan.results(self._plan.decode(partial)) if partial else None,
+                bucket_total=self.counted_hits if is_total else self._bucket_totals[bucket_ms],
+                statistics=self._statistics(partial),
                 series=series if self._counting.name_series else "",
                 empty_texts=[at for at, label in enumerate(labels) if label == EMPTY_TEXT],
             )
@@ -240,8 +249,18 @@ class CountTotals:
                 size_bytes = 0
             elif pace.ends_step(len(partial) * len(self._plan.statistics)):
                 yield None
+        if overall is not None:
+            piece.append(overall)
         if piece:
             yield piece
+
+    def _overall(self) -> Steps[pb.SearchCount]:
+        """Return the group of all hits. Each must be in exactly one group of the table."""
+        count, partial = yield from self._table.merged(self._table.counts)
+        return pb.SearchCount(count=count, bucket_total=count, statistics=self._statistics(partial))
+
+    def _statistics(self, partial: bytes) -> list[pb.SearchStatistic]:
+        return self._plan.results(self._plan.decode(partial)) if partial else []
 
     def _joined(self, terms: list[str], labels: Sequence[str]) -> str:
         """Pairing makes a difference only for a line that belongs to several groups."""

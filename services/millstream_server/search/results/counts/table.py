@@ -1,6 +1,7 @@
 """The groups of a count, with all spellings of a value united."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import compress, filterfalse
 from operator import itemgetter, ne
 
@@ -13,6 +14,8 @@ from millstream_server.search.terms.values import digest
 
 #: The start of a time bucket, or 0 without an interval, and the result of ``series_of``.
 Key = tuple[int, str]
+#: The bucket of a series' total. It sorts after all times.
+WHOLE_RANGE = 1 << 64
 
 
 class GroupTable:
@@ -56,6 +59,34 @@ class GroupTable:
         self.partials[key] = partial
         self._partial_bytes += len(partial) - len(earlier)
         return merged_bytes
+
+    def merged(self, keys: Iterable[Key]) -> Steps[tuple[int, bytes]]:
+        """Return the count and the partial statistics of some groups together."""
+        count = 0
+        total = self._plan.new()
+        pace = Pace()
+        for key in keys:
+            count += self.counts[key]
+            partial = self.partials.get(key, b"")
+            if partial:
+                total.merge(self._plan.decode(partial))
+            if pace.ends_step(len(partial)):
+                yield
+        return count, total.encode() if self.partials else b""
+
+    def add_series_totals(self) -> Steps[None]:
+        """Give each series a group in the bucket ``WHOLE_RANGE``, as the last change."""
+        keys_by_series = defaultdict(list)
+        for keys in in_portions(self.counts):
+            for key in keys:
+                keys_by_series[key[1]].append(key)
+            yield
+        for series, keys in keys_by_series.items():
+            count, partial = yield from self.merged(keys)
+            self.counts[WHOLE_RANGE, series] = count
+            if partial:
+                self.partials[WHOLE_RANGE, series] = partial
+            yield
 
     def choose_labels(self) -> Steps[None]:
         """Prepare ``labels`` for the groups that have been added so far."""

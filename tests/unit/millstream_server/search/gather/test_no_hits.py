@@ -42,6 +42,12 @@ async def test_a_query_that_can_work_gets_no_hint(query):
     assert await hints_of(query) == []
 
 
+@pytest.mark.parametrize("query", ["service=corn", "zone=a"])
+async def test_a_client_can_skip_the_diagnosis(query):
+    assert await hints_of(query)
+    assert await hints_of(query, skip_diagnosis=True) == []
+
+
 async def test_a_hint_that_rests_on_a_sample_says_so():
     lines = [SHOP, *[{**CRON, "message": "no status"}] * 3000]
     (hint,) = await hints_of("service=cron status=502", lines)

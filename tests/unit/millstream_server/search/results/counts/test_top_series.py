@@ -99,3 +99,24 @@ def test_a_second_scan_is_needed_only_if_a_late_series_may_be_in_the_top(
     assert top.bucket_total == 9 * 20 + late_lines
     assert count.cut.ranking_is_exact
     assert 1 <= count.cut.omitted_max < top.count
+
+
+@pytest.mark.parametrize("statistics", [[], [*STATISTICS, "occurrences(id)"]])
+@pytest.mark.parametrize(
+    ("fields", "groups_max", "has_overall"),
+    [([], 50_000, False), (["n"], 50_000, True), (["n"], 100, False), (["id"], 50_000, False)],
+    ids=["one series", "disjoint series", "forgotten series", "overlapping series"],
+)
+async def test_totals_equal_the_counts_without_buckets(
+    statistics, fields, groups_max, has_overall, monkeypatch
+):
+    cluster = cluster_of(Random(1), 40)
+    monkeypatch.setattr(totals, "_GROUPS_MAX", groups_max)
+
+    async def counts(**count):
+        return list((await cluster.search(count={"statistics": statistics, **count})).counts)
+
+    top = {"fields": fields, "top": 5} if fields else {}
+    expected = await counts(**top, interval_ms=20) + await counts(**top)
+    expected += await counts() if has_overall else []
+    assert await counts(**top, interval_ms=20, totals=True) == expected

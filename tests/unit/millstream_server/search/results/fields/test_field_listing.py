@@ -153,17 +153,20 @@ async def test_a_key_that_begins_with_a_prefix_counts_every_line_that_its_condit
 
 
 @pytest.mark.parametrize("provisional", [False, True])
-async def test_provisional_lists_are_marked_and_sent_only_on_request(provisional):
+async def test_provisional_lists_are_marked_and_sent_on_request_once_a_second(provisional):
+    times_ms = [0, 999, 1000, 5000]
+
     async def search(request, caller, aggregation, fields):
-        for remaining in (2, 1, 0):
+        for remaining in (3, 2, 1, 0):
             await MemoryCluster(logs=[["a"]]).search("", aggregation, count={})
             yield SearchResponse(progress={"bytes_remaining": remaining})
+            del times_ms[0]
 
-    responses = await responses_of(search, provisional=provisional)
+    responses = await responses_of(search, lambda: times_ms[0], provisional=provisional)
     lists = [
         (each.list.total_lines, each.list.provisional) for each in responses if each.list.fields
     ]
-    assert lists == [(1, True), (2, True)] * provisional + [(3, False)]
+    assert lists == [(1, True), (3, True)] * provisional + [(4, False)]
 
 
 async def test_types_follow_the_json_and_coverage_excludes_null():
