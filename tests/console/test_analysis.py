@@ -327,7 +327,7 @@ def test_failed_and_incomplete_scans_are_reported_and_can_be_repeated(page):
 
 
 @pytest.mark.full
-def test_fields_are_read_last_and_give_way_to_a_tab(page):
+def test_fields_are_read_after_the_lines_and_give_way_to_a_tab(page):
     calls = []
     page.on("request", lambda request: calls.extend(request.url.split("SearchService/")[1:]))
     page.route(f"{CALLS}List*", lambda route: None)
@@ -344,6 +344,17 @@ def test_fields_are_read_last_and_give_way_to_a_tab(page):
     expect(heading(page, "The search was stopped")).to_be_visible()
     expect(button(page, "List the fields")).to_be_visible()
     assert calls == ["Search", "Search", "ListFields", "ListPatterns"]
+
+
+def test_fields_do_not_wait_for_the_histogram(page):
+    def hold_count(route):
+        if not pb.SearchRequest.FromString(route.request.post_data_buffer[5:]).HasField("count"):
+            route.continue_()
+
+    page.route(f"{CALLS}Search", hold_count)
+    open_web(page)
+    expect(sidebar(page)).to_contain_text("303 lines")
+    expect(page.get_by_text("Counting…")).to_be_visible()
 
 
 @pytest.mark.full

@@ -1,6 +1,7 @@
 """The console lists each exception once, with the other errors of its requests below it."""
 
 import csv
+import time
 import json
 
 import pytest
@@ -102,19 +103,36 @@ def test_the_overview_counts_a_failed_request_once(page):
     expect(link(problems, "the disk is full")).to_be_visible()
 
 
-def test_the_overview_shows_no_total_that_lacks_a_partition(page):
-    def fail_totals(route):
-        count = pb.SearchRequest.FromString(route.request.post_data_buffer[5:]).count
-        if count.statistics != ["occurrences(trace_id)"] or count.interval_ms:
-            return route.continue_()
-        failure = {"topic": "logs.shop", "message": "the partition has no leader"}
-        progress = {"failures": [failure], "supports_statistics": True, "partitions_total": 2}
-        partial = {"values": ["shop"][: len(count.fields)], "statistics": [{"value": 1}]}
-        return respond(route, pb.SearchResponse(progress=progress, counts=[partial]))
+def change_graph_of_requests(page, **response):
+    """Replace the response for the graph, and return its panel."""
 
-    page.route("**/millstream.v1.SearchService/Search", fail_totals)
+    def replace(route):
+        if not pb.SearchRequest.FromString(route.request.post_data_buffer[5:]).count.totals:
+            return route.continue_()
+        return respond(route, pb.SearchResponse(**response))
+
+    page.route("**/millstream.v1.SearchService/Search", replace)
     visit(page, "dashboards/Overview")
-    errors = panel(page, "Failed requests and other errors by service")
+    return panel(page, "Failed requests and other errors by service")
+
+
+def groups_with_totals():
+    totals = [{"values": [name], "condition": name} for name in ("shop", "edge")]
+    groups = [total | {"bucket_start_ms": int(time.time() * 1000)} for total in totals]
+    return [group | {"count": 1, "statistics": [{"value": 1}]} for group in groups + totals]
+
+
+def test_the_overview_counts_all_requests_separately_if_services_overlap(page):
+    progress = {"supports_statistics": True, "partitions_total": 2}
+    errors = change_graph_of_requests(page, progress=progress, counts=groups_with_totals())
+    expect(link(errors, "shop 1")).to_be_visible()
+    expect(errors).to_contain_text("The total is 4.")
+
+
+def test_the_overview_shows_no_total_that_lacks_a_partition(page):
+    failure = {"topic": "logs.shop", "message": "the partition has no leader"}
+    progress = {"failures": [failure], "supports_statistics": True, "partitions_total": 2}
+    errors = change_graph_of_requests(page, progress=progress, counts=groups_with_totals())
     expect(errors).to_contain_text("per ")
     expect(errors).not_to_contain_text("The total is")
     expect(errors).to_contain_text("shop peak")

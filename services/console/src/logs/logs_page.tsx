@@ -36,7 +36,7 @@ function Start() {
 function Search() {
   const { params } = useRoute();
   const spec = specOf(params);
-  const view = viewOf(params);
+  const view = useMemo(() => viewOf(params), [params]);
   const isLive = params.has("live") && !spec.until && view.tab === "lines" && !view.oldestFirst;
   const search = useSearch(spec, isLive, view.oldestFirst && view.tab === "lines");
   const { hits } = search;

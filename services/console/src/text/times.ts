@@ -6,7 +6,8 @@ export const HOUR_MS = 3_600_000;
 export const DAY_MS = 24 * HOUR_MS;
 
 const MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ");
-const ZONE = new Intl.DateTimeFormat("en-US", { timeZoneName: "short" });
+// Creating it loads the data of all time zones, which most pages do not need.
+let zoneFormat: Intl.DateTimeFormat | undefined;
 
 const padded = (value: number, digits = 2) => String(value).padStart(digits, "0");
 
@@ -45,7 +46,9 @@ export function iso(ms: number): string {
 }
 
 export function zone(): string {
-  return ZONE.formatToParts().find((part) => part.type === "timeZoneName")?.value ?? "local time";
+  zoneFormat ??= new Intl.DateTimeFormat("en-US", { timeZoneName: "short" });
+  const parts = zoneFormat.formatToParts();
+  return parts.find((part) => part.type === "timeZoneName")?.value ?? "local time";
 }
 
 export function ago(ms: number | bigint): string {

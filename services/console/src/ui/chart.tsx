@@ -192,9 +192,11 @@ export function Chart(props: Props) {
       plotData(latest.current),
       element,
     );
-    const resizing = new ResizeObserver(() =>
-      created.setSize({ width: element.clientWidth, height: latest.current.height }),
-    );
+    // An observer also reports the first size, which has just been drawn.
+    const resizing = new ResizeObserver(() => {
+      const width = element.clientWidth;
+      if (width !== created.width) created.setSize({ width, height: latest.current.height });
+    });
     resizing.observe(element);
     plot.current = created;
     return () => {

@@ -125,10 +125,10 @@ function Graph(props: Search & { groups: SearchCount[]; axis: Axis; requests?: R
         ))}
         <span className="muted">per {duration(axis.intervalMs)}</span>
       </div>
-      {requests?.all[0] && graph.series.length > 1 && (
+      {requests?.all && graph.series.length > 1 && (
         <p className="remark">
-          The total is <b>{write(requests.all[0])}</b>. A request counts in each group that has one
-          of its lines.
+          The total is <b>{write(requests.all)}</b>. A request counts in each group that has one of
+          its lines.
         </p>
       )}
     </>

@@ -5,6 +5,7 @@ import {
   DashboardPanelKind as Kind,
 } from "@millstream/v1/dashboard_service_pb";
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
+import { memo } from "react";
 import { sentence } from "../../api/failure";
 import { isAboutHiddenTopics } from "../../logs/model/hidden_topics";
 import { ScanNotices } from "../../logs/results/scan_states";
@@ -23,9 +24,15 @@ const NEEDS_DURATION = (
   </>
 );
 
-/** `name` distinguishes the panel's tables from the others on the page. */
-export function SearchResult(props: { panel: DashboardPanel; result?: Result; name: string }) {
-  const { panel, result, name } = props;
+interface Props {
+  panel: DashboardPanel;
+  result?: Result;
+  /** Distinguishes the panel's tables from the others on the page. */
+  name: string;
+}
+
+/** The progress of searches and the results of other panels do not render it again. */
+export const SearchResult = memo(function SearchResult({ panel, result, name }: Props) {
   if (!result) return <Skeleton rows={panel.kind === Kind.NUMBER ? 1 : 4} />;
   if (result.failure) return <Notice tone="bad">{escaped(result.failure.message)}</Notice>;
   const { part, progress } = result;
@@ -60,7 +67,7 @@ export function SearchResult(props: { panel: DashboardPanel; result?: Result; na
       <RemovalNote policies={progress?.removingPolicies ?? []} />
     </>
   );
-}
+});
 
 /** True if the viewer may not read some of the topics. The dashboard says so once for all panels. */
 export function leavesOutTopics({ progress }: Result): boolean {

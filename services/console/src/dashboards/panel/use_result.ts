@@ -35,7 +35,7 @@ const slots = new Slots(2);
 /** A request may have lines in several buckets and groups, so a graph of requests cannot be summed. */
 export interface RequestTotals {
   byGroup: SearchCount[];
-  all: SearchCount[];
+  all?: SearchCount;
 }
 
 /** What one search has found. `spec` has the filter and the fixed time range. */
@@ -83,11 +83,14 @@ class Loader {
   }
 
   async groups(spec: Spec, view: View): Promise<void> {
-    const { groups, axis } = await this.#count(spec, view);
+    const needsTotals = countsRequests(view.statistic) && !view.asTable;
+    const { counts, axis } = await this.#count(spec, view, needsTotals);
+    const isTotal = (group: SearchCount) => needsTotals && group.bucketStartMs === undefined;
+    const groups = counts.filter((group) => !isTotal(group));
     if (!axis || !groups.length) return;
     const { progress } = this.result;
-    const needsTotals = countsRequests(view.statistic) && !view.asTable;
-    const requests = needsTotals ? await this.#requestTotals(spec, view) : undefined;
+    const totals = progress?.failures.length ? [] : counts.filter(isTotal);
+    const requests = await this.#requestTotals(spec, view, totals);
     Object.assign(this.result, { progress, part: { spec, view, groups, axis, requests } });
   }
 
@@ -104,7 +107,7 @@ class Loader {
   /** Without any duration, the routes are ranked by their lines. */
   async routes(spec: Spec, view: View): Promise<void> {
     const routed = narrowed(spec.query, `${ROUTE}=*`);
-    const requests = narrowed(routed, await this.#requestFilter({ ...spec, query: routed }));
+    const requests = narrowed(routed, await this.#requestFilter(spec, routed));
     const statistic = statisticText("p95", DURATION);
     await this.groups(
       { ...spec, query: narrowed(requests, `${DURATION}=*`) },
@@ -114,29 +117,31 @@ class Loader {
     await this.groups({ ...spec, query: requests }, { ...view, statistic: "" });
   }
 
-  async #count(spec: Spec, view: View) {
-    const responses = await this.#read((to) => groupResponses(spec, this.#round, view, to));
-    return { groups: responses.flatMap(({ counts }) => counts), axis: responses[0]?.axis };
+  async #count(spec: Spec, view: View, totals = false) {
+    const responses = await this.#read((to) => groupResponses(spec, this.#round, view, to, totals));
+    return { counts: responses.flatMap(({ counts }) => counts), axis: responses[0]?.axis };
   }
 
-  /** Returns nothing if a partition fails, because the graph's notices do not cover the totals. */
-  async #requestTotals(spec: Spec, view: View): Promise<RequestTotals | undefined> {
-    const total = async (groupBy: string[]) => {
-      const { groups } = await this.#count(spec, { ...view, asTable: true, groupBy });
-      return this.result.progress?.failures.length ? undefined : groups;
-    };
-    const byGroup = await total(view.groupBy);
-    const all = byGroup && byGroup.length > 1 ? await total([]) : byGroup;
-    return byGroup && all && { byGroup, all };
+  /** If a line is in several groups, the total of all requests needs a count of its own. */
+  async #requestTotals(spec: Spec, view: View, totals: SearchCount[]): Promise<RequestTotals> {
+    const byGroup = totals.filter(({ values }) => values.length === view.groupBy.length);
+    const all = totals.find(({ values }) => !values.length);
+    if (all || byGroup.length < 2) return { byGroup, all };
+    const { counts } = await this.#count(spec, { ...view, asTable: true, groupBy: [] });
+    // The graph's notices do not cover the failures of this count.
+    return { byGroup, all: this.result.progress?.failures.length ? undefined : counts[0] };
   }
 
   /** The first search is cheap, and spares a cluster without spans the count. */
-  async #requestFilter(spec: Spec): Promise<string> {
+  async #requestFilter(panel: Spec, routed: string): Promise<string> {
+    const spec = { ...panel, skipDiagnosis: true };
     const anySpan = { ...spec, query: narrowed(spec.query, "span_kind=*"), limit: 1n };
     const spans = await this.#read((options) => search(anySpan, options));
     if (!spans.some(({ hits }) => hits.length)) return "";
     const count = { fields: SOURCE_FIELDS };
-    const sources = await this.#read((options) => search({ ...spec, count }, options));
+    const sources = await this.#read((options) =>
+      search({ ...spec, query: routed, count }, options),
+    );
     return requestFilter(sources.flatMap(({ counts }) => counts));
   }
 

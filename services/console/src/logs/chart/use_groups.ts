@@ -16,11 +16,13 @@ export async function* groupResponses(
   { fromMs, toMs }: Period,
   { statistic, groupBy, top, asTable }: View,
   options: { signal: AbortSignal },
+  totals = false,
 ) {
   const oldestMs = fromMs ?? (await findOldest(spec.topics, options.signal)) ?? toMs - HOUR_MS;
   const axis = axisOf(Math.min(oldestMs, toMs - 1), toMs, BUCKETS_MAX);
   const count = {
     fields: groupBy,
+    totals,
     statistics: statistic ? [statistic] : [],
     ...(groupBy.length ? { top, topBy: statistic } : {}),
     ...(asTable ? {} : { intervalMs: BigInt(axis.intervalMs), originMs: BigInt(axis.originMs) }),

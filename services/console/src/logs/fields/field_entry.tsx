@@ -2,7 +2,7 @@
 
 import type { FieldSummary } from "@millstream/v1/search_fields_pb";
 import { ChartColumn, ChevronRight, CircleMinus, Columns3 } from "lucide-react";
-import { type CSSProperties, use } from "react";
+import { type CSSProperties, memo, use } from "react";
 import { escaped, oneLine } from "../../text/escapes";
 import { compact, count, counted, percent } from "../../text/numbers";
 import { Button } from "../../ui/button";
@@ -20,11 +20,13 @@ interface Props {
   totalLines: number;
   view: View;
   isOpen: boolean;
-  onToggle: () => void;
+  onToggle: (name: string) => void;
   onLeave?: () => void;
 }
 
-export function FieldEntry({ field, totalLines, view, isOpen, onToggle, onLeave }: Props) {
+/** The progress of the page's scans does not render it again. */
+export const FieldEntry = memo(function FieldEntry(props: Props) {
+  const { field, totalLines, view, isOpen, onToggle, onLeave } = props;
   const { filter } = use(LineActionsContext);
   const name = escaped(field.name);
   const by = joinNames([field.name]);
@@ -45,7 +47,7 @@ export function FieldEntry({ field, totalLines, view, isOpen, onToggle, onLeave 
           type="button"
           aria-expanded={isOpen}
           title={`${name}: ${field.types.join(", ")}`}
-          onClick={onToggle}
+          onClick={() => onToggle(field.name)}
         >
           <ChevronRight aria-hidden />
           <span>{name}</span>
@@ -124,4 +126,4 @@ export function FieldEntry({ field, totalLines, view, isOpen, onToggle, onLeave 
       )}
     </li>
   );
-}
+});

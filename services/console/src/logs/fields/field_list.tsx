@@ -1,7 +1,7 @@
 /** The fields of all hits, for the sidebar. */
 
 import { Search } from "lucide-react";
-import { useRef, useState } from "react";
+import { useCallback, useRef, useState } from "react";
 import { setParams, useRoute } from "../../route";
 import { count, counted } from "../../text/numbers";
 import { Button } from "../../ui/button";
@@ -27,7 +27,12 @@ interface Props {
 export function FieldList({ scan, search, view, onLeave }: Props) {
   const { hits, counts } = search;
   const [typed, setTyped] = useState("");
-  const expanded = splitNames(useRoute().params.get("fields") ?? joinNames(EXPANDED));
+  const names = useRoute().params.get("fields") ?? joinNames(EXPANDED);
+  const expanded = splitNames(names);
+  const toggle = useCallback(
+    (name: string) => setParams({ fields: namesParam(toggled(splitNames(names), name), EXPANDED) }),
+    [names],
+  );
   const isEmpty = !hits.lines.length && hits.activity !== "searching";
   const isHeldUp = [hits, counts].some(({ activity }) => activity === "stopped");
   const isStopped = scan.activity === "stopped" || (scan.activity === "waiting" && isHeldUp);
@@ -67,9 +72,7 @@ export function FieldList({ scan, search, view, onLeave }: Props) {
                 totalLines={Number(list.totalLines)}
                 view={view}
                 isOpen={expanded.includes(field.name)}
-                onToggle={() =>
-                  setParams({ fields: namesParam(toggled(expanded, field.name), EXPANDED) })
-                }
+                onToggle={toggle}
                 onLeave={onLeave}
               />
             ))}

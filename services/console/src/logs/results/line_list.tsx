@@ -2,8 +2,10 @@
 
 import { useVirtualizer } from "@tanstack/react-virtual";
 import {
+  type ComponentProps,
   type CSSProperties,
   type KeyboardEvent,
+  memo,
   useEffect,
   useMemo,
   useRef,
@@ -31,6 +33,12 @@ interface Props {
   openId: string | null;
   isLive: boolean;
 }
+
+/** Every response of a search renders the list, but changes few of its rows. */
+const Row = memo(function Row(props: Omit<ComponentProps<typeof LineRow>, "onToggle">) {
+  const toggle = () => setParams({ open: props.isOpen ? "" : props.line.id, live: "" });
+  return <LineRow {...props} onToggle={toggle} />;
+});
 
 export function LineList({ search, view, openId, isLive }: Props) {
   const { lines, hasMore, activity } = search.hits;
@@ -120,14 +128,13 @@ export function LineList({ search, view, openId, isLive }: Props) {
                 style={{ transform: `translateY(${start}px)` }}
                 onFocus={() => setFocused(index)}
               >
-                <LineRow
+                <Row
                   line={line}
                   showsDay={showsDay}
                   columns={columns}
                   wraps={view.wraps}
                   isOpen={line.id === openId}
                   isTabStop={index === tabStop}
-                  onToggle={() => setParams({ open: line.id === openId ? "" : line.id, live: "" })}
                 />
               </li>
             )

@@ -36,7 +36,7 @@ interface Props {
 
 /**
  * Scans compete for the broker's workers and the browser's six connections. The lines therefore come
- * first, then the histogram and the current tab, and the fields last. The other tabs scan nothing.
+ * first, and the fields wait for the current tab. The other tabs scan nothing.
  */
 function useScans({ search, view }: Props, showsFields: boolean) {
   const hasHits = search.hits.lines.length > 0;
@@ -46,7 +46,7 @@ function useScans({ search, view }: Props, showsFields: boolean) {
   const groups = useGroups(search, view, wantsGroups);
   const ofTab = [...(wantsPatterns ? [patterns] : []), ...(wantsGroups ? [groups] : [])];
   const isQuiet =
-    search.counts.activity === "idle" &&
+    ["counting", "idle"].includes(search.counts.activity) &&
     ofTab.every(({ activity }) => activity === "idle" || activity === "stopped");
   const fields = useFields(search.id, "", showsFields && hasHits && isQuiet, search.pinned());
   return { patterns, groups, fields, visible: showsFields ? [...ofTab, fields] : ofTab };

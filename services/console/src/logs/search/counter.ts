@@ -99,6 +99,7 @@ export class Counter {
         since: fromMs === undefined ? "" : new Date(fromMs).toISOString(),
         until: activity === "live" ? new Date(toMs).toISOString() : this.#spec.until,
         provisional: true,
+        skipDiagnosis: true,
         count: {
           fields: ["level"],
           intervalMs: BigInt(buckets.intervalMs),
