@@ -1,8 +1,8 @@
 """The console lists each exception once, with the other errors of its requests below it."""
 
 import csv
-import time
 import json
+import time
 
 import pytest
 from playwright.sync_api import expect

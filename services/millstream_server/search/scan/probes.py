@@ -129,15 +129,18 @@ class Probes:
         self._note_names(sample)
 
     def _count_sample(self, source: RecordSource, results: pb.ProbeResults) -> None:
-        """Count the lines of a sample without parsing them. Any match among them is also among
-        the first candidates of its probe."""
+        """Count the lines of a sample. Any match among them is also among the first candidates of
+        its probe, so only one line is tried, and only if it needs no decompression."""
         bytes_left = _DECODED_BYTES_MAX
         for step in source.steps(self._selection(ScanFilter())):
             if step.block is not None:
-                row_count = len(step.rows_in(self._offsets, self._times_ms))
-                results.sampled_lines = min(_SAMPLE_LINES, results.sampled_lines + row_count)
+                rows = step.rows_in(self._offsets, self._times_ms)
+                if len(rows) and not (results.sampled_lines or step.block.is_sealed):
+                    self._try_line(SelectedRows(step.block, rows, self._context).line(0))
+                results.sampled_lines = min(_SAMPLE_LINES, results.sampled_lines + len(rows))
                 bytes_left -= step.size_bytes
-            if step.undecodable or results.sampled_lines == _SAMPLE_LINES or bytes_left <= 0:
+            is_enough = results.sampled_lines == _SAMPLE_LINES or not self.pending
+            if step.undecodable or is_enough or bytes_left <= 0:
                 return
 
     def _note_names(self, lines: Iterable[ParsedLine]) -> None:
