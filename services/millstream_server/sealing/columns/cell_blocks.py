@@ -17,7 +17,7 @@ from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.sealing.columns.packing import Packed
 
 BLOCK_LAYOUT_VERSION = 1
-_ZSTD_LEVEL = 1
+_ZSTD_LEVEL = 6
 _decode = msgpack.Decoder(tuple[list[Cell], bytes]).decode
 
 

@@ -52,7 +52,7 @@ _TRIGRAM_FACTOR = np.uint32(0x9E37_79B1)
 # These two are arbitrary, and limit the time of a lookup.
 _FRAGMENTS_MAX = 8
 _MATCHING_WORDS_MAX = 256
-_ZSTD_LEVEL = 3
+_ZSTD_LEVEL = 6
 
 _MASK = np.dtype("<u8")
 _Masks = NDArray[np.uint64]

@@ -25,6 +25,7 @@ _HARD_LEVEL = 8
 # zstd treats inputs of up to 256 KiB differently, so a smaller sample would predict little. On
 # lines with random ids, the sample saves about 6 %, although the whole row group saves nothing.
 _SAMPLE_BYTES = 512 * 1024
+_SAMPLE_PARTS = 8
 _SAMPLE_SAVING_MIN = 0.075
 _SIMILAR_SAMPLES = 0.05
 # Column chunks compress best as one page.
@@ -42,7 +43,6 @@ if "max_rows_per_page" in signature(pq.write_table).parameters:
 _ASCENDING = (schema.OFFSET, schema.TIMESTAMP, schema.APPEND_TIME, schema.CREATE_TIME)
 _REPETITIVE = (
     schema.KEY,
-    schema.LENGTH,
     schema.LEADER_EPOCH,
     f"{schema.HEADERS}.list.element.name",
     f"{schema.HEADERS}.list.element.value",
@@ -80,6 +80,16 @@ def _page_sample(values: pa.Array) -> bytes:
     lengths = np.diff(bounds[first : end + 1]).astype("<u4")
     places = np.repeat(bounds[first:end] - start, lengths.itemsize)
     return np.insert(text, places, lengths.view(np.uint8)).tobytes()
+
+
+def estimated_ratio(values: pa.Array) -> float:
+    """Estimate how many times zstd shrinks values that are not all empty. The sample comes from all
+    parts, so that a burst of equal lines does not decide for the others."""
+    bounds, data, _ = strings_of(values)
+    text = np.frombuffer(data[bounds[0] : bounds[-1]], np.uint8)
+    parts = np.array_split(text, _SAMPLE_PARTS)
+    sample = np.concatenate([part[: _SAMPLE_BYTES // _SAMPLE_PARTS] for part in parts])
+    return len(sample) / len(pa.Codec("zstd", FAST_LEVEL).compress(sample))
 
 
 def encode_group(table: pa.Table, field_names: Collection[str], level: int) -> EncodedGroup:

@@ -25,7 +25,7 @@ from millstream_server.logs.columns.buffers import (
     strings_of,
 )
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.sealing.parquet.encoding import value_file
+from millstream_server.sealing.parquet.encoding import estimated_ratio, value_file
 from millstream_server.sealing.parquet.footer import EncodedGroup
 from millstream_server.sealing.parquet.thrift import decode_struct, decode_varint
 from millstream_server.storage.sealed.manifest import PAGE, PAGES_MAX
@@ -38,6 +38,9 @@ else:
 # Each page is compressed on its own. For the lines of 30 services, seven pages in a row group cost
 # 0.7 % of the raw size, 13 pages 1.5 %, and 16 pages 2.7 %.
 _PAGE_BYTES = 540 * 1024
+# Lines that compress better than this get larger pages, which have about the same compressed size.
+# Such lines repeat more over long distances, so small pages would cost them up to half more space.
+_USUAL_RATIO = 5
 _LENGTH_BYTES = 4
 # Decompressing only the start of a page is a fifth slower for each byte.
 _PARTIAL_SHARE_MAX = 0.75
@@ -62,7 +65,10 @@ def _page_bounds(values: pa.Array) -> list[int]:
     determines its page, so a huge value has a page to itself."""
     bounds = strings_of(values).bounds.astype(np.int64)
     size_bytes = int(bounds[-1] - bounds[0])
-    page_count = min(size_bytes // _PAGE_BYTES, PAGES_MAX)
+    page_count = size_bytes // _PAGE_BYTES
+    if page_count > 1:
+        page_count = round(page_count * min(1, _USUAL_RATIO / estimated_ratio(values)))
+    page_count = min(page_count, PAGES_MAX)
     middles = (bounds[:-1] + bounds[1:]) // 2 - bounds[0]
     numbers = middles * page_count // (size_bytes + 1)
     return [0, *(np.flatnonzero(np.diff(numbers)) + 1).tolist(), len(values)]

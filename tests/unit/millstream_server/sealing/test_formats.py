@@ -18,6 +18,7 @@ from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet import encoding, pages, writer
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun
 from millstream_server.storage.sealed.jobs import SealedPaths, SealedSource
+from millstream_server.storage.sealed.manifest import PAGE
 from tests.fakes.pushed_batches import pushed_batches, pushed_headers, trace_id
 from tests.fakes.sealed_files import Batches, Disk, rows_in
 
@@ -168,6 +169,20 @@ def test_a_sample_decides_whether_values_are_compressed_hard():
     assert levels.level_for(pa.array(sentences)) > encoding.FAST_LEVEL
     assert levels.level_for(pa.array(ids)) == encoding.FAST_LEVEL
     assert levels.level_for(pa.array([None, b""], pa.binary())) == encoding.FAST_LEVEL
+
+
+def test_lines_that_compress_well_get_fewer_pages(monkeypatch):
+    monkeypatch.setattr(pages, "_PAGE_BYTES", 10_000)
+    random = Random(1)
+
+    def page_count(id_bytes, count=1000):
+        lines = [random.randbytes(id_bytes).hex().ljust(80).encode() for _ in range(count)]
+        values = pa.array([b" " * 80] * (1000 - count) + lines)
+        return len(pages.encode_values(values, 1, is_paged=True).pages) // PAGE.size or 1
+
+    assert page_count(40) == page_count(40, count=500) == 8
+    assert 1 < page_count(4) < 4
+    assert page_count(0) == 1
 
 
 def test_merges_compress_each_value_hard_only_once(monkeypatch):

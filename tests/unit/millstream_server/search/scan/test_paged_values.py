@@ -163,7 +163,8 @@ async def test_paged_and_unsealed_lines_give_the_same_hits(tmp_path, monkeypatch
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_any_rows_of_pages_have_their_values_for_every_reader(seed, tmp_path):
+def test_any_rows_of_pages_have_their_values_for_every_reader(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr(pages, "_PAGE_BYTES", 1000)  # The repeated values compress well.
     random = Random(seed)
     values = []
     for _ in range(150):
