@@ -24,7 +24,6 @@ from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
 
 _NAME_SAMPLE_LINES = 128
-_VALUE_SAMPLE_LINES = 1024
 _CANDIDATES_MAX = 64
 _NAME_LENGTH_MAX = 64
 _SHARE_OF_LINES_MIN = 0.05
@@ -44,10 +43,10 @@ _CLIENT = "client"
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
-def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColumn]:
+def choose_columns(sample: ParsedLines, reserved: Collection[str]) -> list[FieldColumn]:
     """Return the columns for lines like these. No column gets one of the ``reserved`` names."""
-    candidates = _frequent_names(_sample(lines, _NAME_SAMPLE_LINES))
-    table = ParsedLines(_sample(lines, _VALUE_SAMPLE_LINES)).table_to_store(candidates)
+    lines = sample.raw
+    table = sample.table_to_store(_frequent_names(_sample(lines, _NAME_SAMPLE_LINES)))
     values = {field: _value_counts(cells) for field, cells in table.columns.items()}
     are_events = lines.is_event is not None and 2 * lines.is_event.sum() > len(lines)
     kinds: dict[str, Kind] = {}

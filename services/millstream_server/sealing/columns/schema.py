@@ -71,8 +71,9 @@ def merged_columns(
 ) -> list[FieldColumn]:
     """Return the columns for a merge of files, given the columns and the row count of each.
 
-    A column remains if a quarter of the rows have it, because the other rows must be parsed again
-    to fill it. It gets the narrowest type that includes the types in all files.
+    A column remains if three quarters of the rows have it, because parsing the other rows to fill
+    it takes three times as long as removing it from a row. It gets the narrowest type that includes
+    the types in all files.
     """
     rows: Counter[str] = Counter()
     kinds: dict[str, list[Kind]] = defaultdict(list)
@@ -81,7 +82,7 @@ def merged_columns(
             rows[column.field] += row_count
             kinds[column.field].append(column.kind)
     total = sum(row_count for _, row_count in files)
-    kept = [field for field, row_count in rows.most_common() if 4 * row_count >= total]
+    kept = [field for field, row_count in rows.most_common() if 4 * row_count >= 3 * total]
     width = ("integer", "float", "text").index
     return columns_for({field: max(kinds[field], key=width) for field in kept}, reserved, parsers)
 

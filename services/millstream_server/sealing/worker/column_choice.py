@@ -6,7 +6,9 @@ or else of the previous file, are therefore *established*, and a sample only rev
 
 For example, a field on 4 % of the lines keeps an established column, although it would not get a
 new one. If all columns are taken, a field on 6 % of the lines does not displace it, but a field on
-half of them does.
+half of them does. Fields come in bursts, so a column also stays while one sampled line has its
+field and no other field needs its place. It never stays without such a line, because its name would
+then outlive the erasure of the lines that had it.
 """
 
 from collections.abc import Sequence
@@ -31,7 +33,8 @@ from millstream_server.storage.sealed.jobs import RewriteJob, SealedSource
 
 # If sources with this share of the offsets have the same columns, a merge takes no sample.
 _AGREEING_SHARE_MIN = 0.9
-# The share of the lines with which a field keeps its column, and with which it displaces others.
+# The share of the lines with which a column stays although others wait, and with which a field
+# displaces others.
 _KEEPING_SHARE_MIN = 0.02
 _DISPLACING_SHARE_MIN = 0.25
 # A text field keeps its column while each value occurs this often in the sample, on average.
@@ -74,12 +77,13 @@ def columns_for_job(
 
 def revised_columns(established: Sequence[FieldColumn], sample: RawLines) -> list[FieldColumn]:
     """Return the columns for lines like the sample, with as few changes as are worthwhile."""
-    chosen = choose_columns(sample, STORED.names)
+    lines = ParsedLines(sample)
+    chosen = choose_columns(lines, STORED.names)
     if not established or chosen == list(established):
         return chosen
     old = {column.field: column.kind for column in established}
     new = {column.field: column.kind for column in chosen}
-    cells = ParsedLines(sample).table_to_store(sorted(old.keys() ^ new.keys())).columns
+    cells = lines.table_to_store(sorted(old.keys() ^ new.keys())).columns
     counts = {field: _count_lines(cells[field]) for field in cells}
     added = [field for field in new if field not in old]
     displacing = [field for field in added if counts[field] >= _DISPLACING_SHARE_MIN * len(sample)]
@@ -95,7 +99,9 @@ def revised_columns(established: Sequence[FieldColumn], sample: RawLines) -> lis
     ]
     kept.sort(key=counts.__getitem__, reverse=True)
     shared = [field for field in new if field in old]
-    kinds = {field: _kind(old, new, field) for field in (*displacing, *shared, *kept, *added)}
+    fading = [field for field in old if 0 < counts.get(field, 0) < _KEEPING_SHARE_MIN * len(sample)]
+    fields = (*displacing, *shared, *kept, *added, *fading)
+    kinds = {field: _kind(old, new, field) for field in fields}
     return columns_for(kinds, STORED.names, sample.parsers)
 
 

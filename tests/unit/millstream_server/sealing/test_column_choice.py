@@ -8,7 +8,7 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.schemas.decoding.registry import NO_SCHEMAS
 from millstream_server.sealing.columns.schema import COLUMNS_MAX
 from millstream_server.sealing.parquet.derived import field_columns
-from millstream_server.sealing.worker import sampling
+from millstream_server.sealing.worker import row_output, sampling
 from millstream_server.sealing.worker.column_choice import revised_columns
 from tests.fakes.sealed_files import Batches, Disk
 
@@ -49,6 +49,33 @@ def test_a_file_keeps_the_columns_of_the_previous_one_while_its_lines_have_their
     fields = stored_fields(disk, disk.seal(batches, previous_parquet=previous))
     assert fields & {"rare", "gone", "new"} == {"rare", "new"}
     assert "rare" not in stored_fields(disk, disk.seal(batches, previous_parquet="/deleted"))
+
+
+def test_a_column_outlasts_a_lull_of_its_field_unless_another_field_needs_its_place():
+    established = revised_columns([], RawLines.of(lines(bursty=10)))
+    assert revised_columns(established, RawLines.of(lines(bursty=1))) == established
+    new = {f"f{number}": 10 for number in range(COLUMNS_MAX)}
+    assert "bursty" not in fields_of(
+        revised_columns(established, RawLines.of(lines(bursty=1, **new)))
+    )
+
+
+@pytest.mark.parametrize(
+    ("percentages", "has_column"), [((10, 1, 1, 10), True), ((0, 0, 6, 6), False)]
+)
+def test_a_merge_parses_no_rows_for_a_field_that_comes_and_goes(
+    monkeypatch, percentages, has_column
+):
+    batches = Batches()
+    for percentage in percentages:
+        batches.add(lines(100, bursty=percentage))
+    disk = Disk(group_bytes=6000)
+    sealed = []
+    for part in disk.divided(batches, [1, 2, 3]):
+        previous = sealed[-1].paths.parquet if sealed else None
+        sealed.append(disk.rewrite(part, previous_parquet=previous))
+    monkeypatch.setattr(row_output, "table_for_columns", None)
+    assert ("bursty" in stored_fields(disk, disk.rewrite(*sealed))) == has_column
 
 
 def test_only_a_frequent_field_displaces_an_established_column():

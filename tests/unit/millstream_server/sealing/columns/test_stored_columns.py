@@ -53,7 +53,9 @@ def test_cells_survive_columns_of_any_type_and_a_change_of_columns(seed):
     lines = odd_lines(random, 60)
     kinds = {field: random.choice(("text", "integer", "float")) for field in FIELDS[:12]}
     old = columns_for(kinds, ())
-    new = random.choice((old, choose_columns(lines.raw(), ()), columns_for({"file": "float"}, ())))
+    new = random.choice(
+        (old, choose_columns(lines.parsed(), ()), columns_for({"file": "float"}, ()))
+    )
     before = stored(old, lines)
     after = through_parquet(new, arrow.converted(old, before, new, lines.parsed().table_to_store))
     for columns, table in ((old, before), (new, after)):
@@ -111,7 +113,7 @@ def test_frequent_numbers_and_fields_with_few_values_get_columns(write):
         periodic = {"status": 200} if n % 2 else {f"key{n}": 1}
         return useful | useless | periodic | {"request_id": f"r{n // 8}", "logger_name": "cart"}
 
-    kinds = kinds_of(choose_columns(lines_of(write(fields(n)) for n in range(2048)).raw(), ()))
+    kinds = kinds_of(choose_columns(lines_of(write(fields(n)) for n in range(2048)).parsed(), ()))
     assert kinds == STANDARD | {
         "bytes": "integer",
         "took": "float",
@@ -122,14 +124,16 @@ def test_frequent_numbers_and_fields_with_few_values_get_columns(write):
 @pytest.mark.parametrize("values", [[], [None], [b"\xff\x00"] * 9])
 def test_records_without_fields_get_the_standard_columns(values):
     lines = Records(values)
-    columns = choose_columns(lines.raw(), ())
+    columns = choose_columns(lines.parsed(), ())
     assert kinds_of(columns) == STANDARD
     assert arrow.from_arrow(columns, stored(columns, lines)).row_count == len(values)
 
 
 def test_constant_fields_are_the_first_to_exceed_the_limit_on_columns():
     constant = {f"a{number}": "x" for number in range(40)}
-    columns = choose_columns(lines_of(json.dumps(constant | {"z": n}) for n in range(50)).raw(), ())
+    columns = choose_columns(
+        lines_of(json.dumps(constant | {"z": n}) for n in range(50)).parsed(), ()
+    )
     assert len(columns) == COLUMNS_MAX
     assert "z" in kinds_of(columns)
 
@@ -143,8 +147,12 @@ def test_names_of_columns_are_distinct_in_any_case_and_need_no_quotes():
     assert (names["a_b"], names["host"]) == ("a_b", "host")
 
 
-def test_a_merge_keeps_the_columns_of_many_rows_and_widens_their_types():
-    files = [({"n": "integer"}, 60), ({"n": "float", "path": "text"}, 30), ({"rare": "text"}, 10)]
+def test_a_merge_keeps_the_columns_of_most_rows_and_widens_their_types():
+    files = [
+        ({"n": "integer", "path": "text", "early": "text"}, 60),
+        ({"n": "float", "path": "text"}, 30),
+        ({"rare": "text"}, 10),
+    ]
     merged = merged_columns([(columns_for(kinds, ()), rows) for kinds, rows in files], ())
     assert kinds_of(merged) == STANDARD | {"n": "float", "path": "text"}
 
