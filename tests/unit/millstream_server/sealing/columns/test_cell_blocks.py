@@ -62,7 +62,7 @@ RULES = {
             "logs.patterns.vocabulary",
         ],
         3,
-        "8aaf27ca0721ea5d",
+        "220e7b37e8d851eb",
     ),
 }
 
