@@ -40,6 +40,8 @@ _CHARGE_S_MAX = 0.005
 # time, so to get a similar latency it needs a larger share than clients that keep many requests in
 # flight.
 _SINGLE_JOB_PART = 0.25
+# The multiples of this number have evenly spread fractional parts.
+_GOLDEN_RATIO = 0.618034
 
 
 class _FairQueue:
@@ -52,8 +54,15 @@ class _FairQueue:
         self._arrivals = count()
 
     def push(self, share: "Share", expected_s: float = 0.0) -> None:
+        """Add a share, as if it had used between half and one and a half times ``expected_s``.
+
+        Without this spread, similar clients would all be at one position. The next client would
+        then wait for the whole expected time of each, however little time it needs itself.
+        """
+        arrival = next(self._arrivals)
         share.used_s = max(share.used_s, self.used_s - _CREDIT_S)
-        heapq.heappush(self.heap, (share.used_s + expected_s, next(self._arrivals), share))
+        position_s = share.used_s + expected_s * (0.5 + arrival * _GOLDEN_RATIO % 1)
+        heapq.heappush(self.heap, (position_s, arrival, share))
 
     def pop(self) -> "Share":
         _, _, share = heapq.heappop(self.heap)
@@ -212,8 +221,8 @@ class Share:
         with the other jobs, so that requests in progress finish before many more begin.
 
         ``expected_s`` is the time that the job and the work that it begins will need. An idle
-        client waits as if it had used that time already. The work then runs without waiting for
-        all other clients at each step, while its objects are still in the processor's caches.
+        client waits as if it had used about that time already. The work then runs without waiting
+        for all other clients at each step, while its objects are still in the processor's caches.
         """
         if new:
             self._new_jobs.append(job)

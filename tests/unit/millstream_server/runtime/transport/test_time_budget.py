@@ -124,6 +124,33 @@ async def test_work_that_waited_for_its_expected_time_runs_its_steps_together(bu
     assert "".join(order) == "caaabbb"
 
 
+async def test_a_client_beyond_its_share_does_not_wait_for_a_whole_burst_of_every_other(budget):
+    def burst(share, steps=4):
+        share.queue(partial(step, share, steps), new=True, expected_s=0.001 * steps)
+
+    def step(share, left):
+        budget.spend(1)
+        if left > 1:
+            share.queue(partial(step, share, left - 1))
+        elif not light.done():
+            asyncio.get_running_loop().call_soon(burst, share)
+
+    async def requests():
+        waits_s = []
+        while budget.now_s < 1.5:
+            budget.spend(2)
+            began_s = budget.now_s
+            await asyncio.sleep(0)
+            waits_s.append(budget.now_s - began_s)
+        return waits_s
+
+    for _ in range(100):
+        burst(budget.new_share())
+    light = start_client_task(budget.new_share(), requests())
+    # The bursts of all other clients take 0.4 s.
+    assert max(await light) < 0.15
+
+
 async def test_urgent_clients_go_first_but_leave_time_for_the_others(budget):
     order = []
     for name in ("ordinary", "urgent"):
