@@ -280,7 +280,7 @@ bench/throughput: setup ## Measure throughput, CPU and latency, compared with a 
 bench/raft: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ONLY ROUNDS SECONDS STARVED_SECONDS PARTITIONS
 	@$(BIN)/python -m tools.benchmarks.raft.bench
 
-bench/peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS PROGRAMS
+bench/peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS BASELINE PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.peers
 
 bench/transactions: setup ## Compare the throughput and commit latency of transactions with Kafka: REPEAT SECONDS ONLY PROGRAMS

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from collections.abc import Sequence
 from typing import Any
 
 from tests.repository import ROOT
@@ -10,11 +11,16 @@ from tests.repository import ROOT
 _TIMEOUT_S = 600
 
 
-def run_client(module: str, workload: str, parameters: dict[str, Any]) -> dict[str, Any]:
+def run_client(
+    module: str,
+    workload: str,
+    parameters: dict[str, Any],
+    python: Sequence[str] = (sys.executable,),
+) -> dict[str, Any]:
     """Run a workload from a module of ``tools.benchmarks``, and return the row that it prints.
     Raises RuntimeError with its stderr if it fails."""
     done = subprocess.run(
-        [sys.executable, "-m", f"tools.benchmarks.{module}", workload, json.dumps(parameters)],
+        [*python, "-m", f"tools.benchmarks.{module}", workload, json.dumps(parameters)],
         cwd=ROOT,
         capture_output=True,
         text=True,

@@ -35,10 +35,14 @@ class Version:
     def has_kafka_port(self) -> bool:
         return (self.source / "services" / "millstream_server" / "kafka").is_dir()
 
+    @property
+    def python(self) -> list[str]:
+        """The command that starts the interpreter with this version's packages."""
+        return [sys.executable] if self.source == ROOT else python(self.source)
+
     def command(self, *arguments: str, program: Sequence[str] = _COMMAND_LINE) -> list[str]:
         """Return the command that runs this version's ``millstream`` with the arguments."""
-        interpreter = [sys.executable] if self.source == ROOT else python(self.source)
-        return [*interpreter, *program, *arguments]
+        return [*self.python, *program, *arguments]
 
     @contextmanager
     def cluster(
@@ -46,8 +50,11 @@ class Version:
         brokers: int,
         broker_program: Sequence[str] = _COMMAND_LINE,
         config: Mapping[str, str] | None = None,
+        *,
+        metadata: int = 1,
+        coordinators: int = 1,
     ) -> Iterator[LocalCluster]:
-        """Run brokers, a metadata node and a coordinator. ``broker_program`` holds the arguments
+        """Run brokers, metadata nodes and coordinators. ``broker_program`` holds the arguments
         with which Python starts the command line of a broker."""
 
         def command(node: NodePlan) -> list[str]:
@@ -55,19 +62,20 @@ class Version:
             return self.command("serve", "--config", str(node.config_path), program=program)
 
         prepare = format_folders if self.source == ROOT else partial(format_with, self.source)
+        kafka_count = brokers + coordinators if self.has_kafka_port else 0
         with (
             tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder,
             ReservedPorts() as ports,
         ):
             plan = plan_cluster(
                 Path(folder),
-                ports.take_all([0] * port_count(1, brokers, 1)),
+                ports.take_all([0] * port_count(metadata, brokers, coordinators)),
                 cluster_id="bench",
-                metadata=1,
+                metadata=metadata,
                 brokers=brokers,
-                coordinators=1,
+                coordinators=coordinators,
                 config=config,
-                kafka_ports=ports.take_all([0] * (brokers + 1)) if self.has_kafka_port else (),
+                kafka_ports=ports.take_all([0] * kafka_count),
             )
             cluster = LocalCluster(plan, command=command, prepare=prepare)
             try:

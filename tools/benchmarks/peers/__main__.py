@@ -12,6 +12,7 @@ Variables:
 - ROWS: the measurements to run, such as ``latency,latency-fsync``. The others are ``produce``,
   ``produce-bulk``, ``produce-1k``, ``produce-1k-bulk``, ``consume``, ``consume-1k``,
   ``consume-columns`` and ``gap``.
+- BASELINE: a git revision. Its servers and its SDK are measured beside those of this checkout.
 - PROGRAMS: a folder in which to keep the other systems' programs for the next run.
 
 The systems take turns, each alone on the machine and with fresh servers. By default, everything is
@@ -26,10 +27,11 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.cluster.request_cost.versions import BenchmarkError, Version, unpack
 from tools.benchmarks.peers.install import NotInstalledError, python_packages
 from tools.benchmarks.peers.measures import MEASURES, advantages, rivals
 from tools.benchmarks.peers.servers.peer import StartError
-from tools.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS
+from tools.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS, System
 from tools.benchmarks.peers.turn import ROWS, Settings, Turn
 from tools.benchmarks.report import Figures, table
 from tools.figures import integer, print_result, progress, selection
@@ -38,9 +40,10 @@ from tools.figures import integer, print_result, progress, selection
 class Comparison:
     """The systems that could be installed, and their results so far."""
 
-    def __init__(self, programs: Path, settings: Settings) -> None:
+    def __init__(self, programs: Path, settings: Settings, baseline: Version | None) -> None:
         self._programs = programs
         self._settings = settings
+        self._baseline = baseline
         self.versions: dict[str, str] = {}
         # For each column of the table, the results of each measurement.
         self.figures: dict[str, dict[str, list[float]]] = {}
@@ -60,12 +63,18 @@ class Comparison:
             progress(self.notes[-1])
             return
         self.versions[key] = ", ".join([server, *packages])
-        for library in system.libraries:
-            self.figures[f"{system.name}, {library.name}"] = {}
+        for side in self.sides(key):
+            for library in side.libraries:
+                self.figures[f"{side.name}, {library.name}"] = {}
 
-    def take_turn(self, key: str) -> None:
-        """Measure a system once."""
+    def sides(self, key: str) -> list[System]:
+        """Return a system, followed by its baseline if it has one."""
         system = SYSTEMS[key]
+        has_baseline = self._baseline and system.name == "Millstream"
+        return [system, system.at(self._baseline)] if has_baseline else [system]
+
+    def take_turn(self, key: str, system: System) -> None:
+        """Measure one of the ``sides`` of a system once."""
         with tempfile.TemporaryDirectory(prefix=f"millstream-bench-{key}-") as folder:
             servers = system.servers(self._programs / key, Path(folder))
             turn = Turn(system, servers, self._packages(key), self._settings)
@@ -92,6 +101,21 @@ class Comparison:
             and (theirs := self.figures.get(f"Kafka, {library.name}"))
         }
 
+    def against_baseline(self) -> dict[str, Figures]:
+        """The advantages of this checkout, for each library that was measured on both versions."""
+        return {
+            library.name: factors
+            for system, *baselines in map(self.sides, self.versions)
+            for baseline in baselines
+            for library in system.libraries
+            if (
+                factors := advantages(
+                    self.figures[f"{system.name}, {library.name}"],
+                    self.figures[f"{baseline.name}, {library.name}"],
+                )
+            )
+        }
+
     def against_rivals(self) -> dict[str, Figures]:
         """The advantages of Millstream's own clients over the peers that they are held to."""
         return {
@@ -116,12 +140,18 @@ def main() -> int:
     begin = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-programs-") as folder:
         programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
-        comparison = Comparison(programs, settings)
+        revision = os.environ.get("BASELINE")
+        try:
+            baseline = unpack(revision, Path(folder)) if revision else None
+        except BenchmarkError as error:
+            sys.exit(str(error))
+        comparison = Comparison(programs, settings, baseline)
         for key in chosen:
             comparison.install(key)
         for _ in range(repeat):
             for key in comparison.versions:
-                comparison.take_turn(key)
+                for system in comparison.sides(key):
+                    comparison.take_turn(key, system)
     print(table(comparison.figures, MEASURES))
     if against_kafka := comparison.against_kafka():
         print("\nThe same clients on both systems (above 1, Millstream is better than Kafka):\n")
@@ -129,6 +159,9 @@ def main() -> int:
     if against_rivals := comparison.against_rivals():
         print("\nMillstream's own clients against its peers (above 1, Millstream is better):\n")
         print(table(against_rivals, MEASURES))
+    if against_baseline := comparison.against_baseline():
+        print(f"\nThis checkout against {revision} (above 1, this checkout is better):\n")
+        print(table(against_baseline, MEASURES))
     print("\n" + "; ".join(comparison.versions.values()))
     for note in comparison.notes:
         print(note)
@@ -142,6 +175,8 @@ def main() -> int:
             "figures": comparison.figures,
             "against_kafka": against_kafka,
             "against_rivals": against_rivals,
+            "baseline": revision,
+            "against_baseline": against_baseline,
             "seconds": round(time.monotonic() - begin, 1),
         }
     )

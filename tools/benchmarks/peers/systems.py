@@ -1,7 +1,8 @@
 """The systems and client libraries that are compared."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from tests.cluster.request_cost.versions import Version
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.peers.servers.millstream import MillstreamKafkaServers, MillstreamServers
 from tools.benchmarks.peers.servers.nats import NatsServers
@@ -30,6 +31,11 @@ class System:
     name: str
     servers: type[Servers]
     libraries: tuple[Library, ...]
+
+    def at(self, version: Version) -> "System":
+        """Return this system of Millstream with the servers and the SDK of another version."""
+        servers = type(self.servers.__name__, (self.servers,), {"version": version})
+        return replace(self, name=f"{self.name} {version.name}", servers=servers)
 
 
 KAFKA_LIBRARIES = (

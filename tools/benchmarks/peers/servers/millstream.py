@@ -1,10 +1,11 @@
-"""Millstream: three metadata nodes, three brokers, one coordinator, from this working tree."""
+"""Millstream: three metadata nodes, three brokers, one coordinator."""
 
+from contextlib import ExitStack
 from pathlib import Path
 
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tools.benchmarks.peers.servers.kafka import KafkaServers
-from tools.benchmarks.peers.servers.peer import Servers
+from tools.benchmarks.peers.servers.peer import NODES, Servers
 from tools.figures import commit
 
 
@@ -15,14 +16,16 @@ class MillstreamServers(Servers):
 
     def __init__(self, programs: Path, folder: Path) -> None:
         super().__init__(programs, folder)
-        self._cluster = LocalCluster.create(folder / "cluster", coordinators=self.coordinators)
+        self._stack = ExitStack()
+        self._cluster: LocalCluster
 
     @classmethod
     def install(cls, programs: Path) -> str:
         return commit()
 
     def start(self) -> None:
-        self._cluster.start()
+        cluster = self.version.cluster(NODES, metadata=NODES, coordinators=self.coordinators)
+        self._cluster = self._stack.enter_context(cluster)
         self.connection["bootstrap"] = self._cluster.bootstrap_servers
 
     def sessions(self) -> dict[str, int]:
@@ -35,8 +38,8 @@ class MillstreamServers(Servers):
         self._cluster.wait_ready()
 
     def stop(self) -> None:
-        self._cluster.kill_all()
-        super().stop()
+        self._stack.close()
+        self._ports.close()
 
 
 class MillstreamKafkaServers(MillstreamServers):

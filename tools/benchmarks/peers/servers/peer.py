@@ -9,6 +9,7 @@ from typing import Any
 
 from millstream_server.local_cluster.process import NodeProcess
 from millstream_server.runtime.network.ports import LOOPBACK, ReservedPorts
+from tests.cluster.request_cost.versions import CHECKOUT
 from tools.benchmarks.peers.sessions import kill_session
 
 NODES = 3
@@ -34,6 +35,8 @@ class Servers(ABC):
     can_sync = True
     # How many unmeasured runs of a producer precede the measurements.
     warm_up_runs = 1
+    # The version of Millstream that the servers and clients run, if they use it.
+    version = CHECKOUT
 
     def __init__(self, programs: Path, folder: Path) -> None:
         self.programs = programs
