@@ -52,17 +52,19 @@ class _FairQueue:
         # The used time of the share that was served last.
         self.used_s = 0.0
         self._arrivals = count()
+        self._shares = count()
+
+    def new_spread(self) -> float:
+        """Return the factor, from 0.5 to 1.5, for all expected times of a new share.
+
+        Without it, similar clients would all wait at one position. The next client would then wait
+        for the whole expected time of each, however little time it needs itself.
+        """
+        return 0.5 + next(self._shares) * _GOLDEN_RATIO % 1
 
     def push(self, share: "Share", expected_s: float = 0.0) -> None:
-        """Add a share, as if it had used between half and one and a half times ``expected_s``.
-
-        Without this spread, similar clients would all be at one position. The next client would
-        then wait for the whole expected time of each, however little time it needs itself.
-        """
-        arrival = next(self._arrivals)
         share.used_s = max(share.used_s, self.used_s - _CREDIT_S)
-        position_s = share.used_s + expected_s * (0.5 + arrival * _GOLDEN_RATIO % 1)
-        heapq.heappush(self.heap, (position_s, arrival, share))
+        heapq.heappush(self.heap, (share.used_s + expected_s, next(self._arrivals), share))
 
     def pop(self) -> "Share":
         _, _, share = heapq.heappop(self.heap)
@@ -186,13 +188,14 @@ class TimeBudget:
 class Share:
     """One client's part of the budget, and the jobs that wait for it."""
 
-    __slots__ = ("_fair_queue", "_jobs", "_new_jobs", "_queued", "budget", "used_s")
+    __slots__ = ("_fair_queue", "_jobs", "_new_jobs", "_queued", "_spread", "budget", "used_s")
 
     def __init__(self, budget: TimeBudget, fair_queue: _FairQueue) -> None:
         self.budget = budget
         # A new client has no credit, or a storm of new connections would starve the others.
         self.used_s = fair_queue.used_s
         self._fair_queue = fair_queue
+        self._spread = fair_queue.new_spread()
         self._jobs: deque[tuple[Job, bool]] = deque()
         # Only the first job that begins new work is in ``_jobs``. The others wait here.
         self._new_jobs: deque[Job] = deque()
@@ -230,7 +233,7 @@ class Share:
             self._jobs.append((job, new))
         if not self._queued:
             self._queued = True
-            self._fair_queue.push(self, expected_s)
+            self._fair_queue.push(self, self._spread * expected_s)
             self.budget.fall_behind()
 
     @property
