@@ -118,6 +118,24 @@ def test_bench_small_measures_every_part_in_both_versions(tmp_path) -> None:
     assert all(row["ratio"] for row in figures.values())
 
 
+@pytest.mark.campaign
+def test_bench_peers_compares_each_library_with_its_baseline(tmp_path) -> None:
+    unpack_release(tmp_path, "HEAD")  # This skips the test outside a git clone.
+    sizes = {"ONLY": "millstream", "ROWS": "produce", "REPEAT": "1", "RECORDS": "5000"}
+    done = subprocess.run(
+        [sys.executable, "-m", "tools.benchmarks.peers"],
+        cwd=ROOT,
+        env={**os.environ, **sizes, "BASELINE": "HEAD"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    factors = json.loads(done.stdout.splitlines()[-1])["against_baseline"]
+    assert factors.keys() == {"asyncio", "blocking"}
+    assert all("produce_per_s" in figures for figures in factors.values())
+
+
 def test_the_ledger_of_jobs_keeps_the_first_start_for_every_process(tmp_path) -> None:
     ledger, other = Ledger(tmp_path / "ledger"), Ledger(tmp_path / "ledger")
     first, second = ledger.reserve(2), ledger.reserve(1)
