@@ -7,7 +7,7 @@ import signal
 import sys
 from types import FrameType
 
-from millstream_server.runtime.system.memory import collect_garbage_rarely
+from millstream_server.runtime.system.memory import collect_garbage_rarely, skip_first_collection
 
 _LIBRARIES = ("typer", "rich", "yaml", "cramjam", "msgspec", "structlog")
 
@@ -25,6 +25,7 @@ def main() -> int:
     # grace period. Nodes replace this handler with their own.
     signal.signal(signal.SIGTERM, terminate)
     collect_garbage_rarely()  # before the imports, which create many objects and no garbage
+    skip_first_collection()
     _buffer_stdout()
     code = _run()
     if terminated:

@@ -40,10 +40,23 @@ def collect_garbage_rarely() -> None:
     gc.set_threshold(*_GARBAGE_THRESHOLDS)
 
 
+def skip_first_collection() -> None:
+    """Freeze the objects of the next collection instead of scanning them. In a new process, they
+    are mostly imported code, and the scan would stop a command for 35 ms to free almost nothing."""
+    gc.callbacks.append(_freeze)
+
+
+def _freeze(*_: object) -> None:
+    """Exempt the existing objects from all collections, and let the next collection run."""
+    if _freeze in gc.callbacks:
+        gc.callbacks.remove(_freeze)
+    gc.freeze()
+
+
 def keep_collections_short() -> None:
     """Shorten the cycle collector's usual pauses, once a node has started. The objects that exist
     now, most of which are imported code, are never scanned again."""
-    gc.freeze()
+    _freeze()
     gc.set_threshold(*_SERVING_THRESHOLDS)
 
 
