@@ -40,6 +40,8 @@ _CHARGE_S_MAX = 0.005
 # time, so to get a similar latency it needs a larger share than clients that keep many requests in
 # flight.
 _SINGLE_JOB_PART = 0.25
+# The multiples of this number have evenly spread fractional parts.
+_GOLDEN_RATIO = 0.618034
 
 
 class _FairQueue:
@@ -50,6 +52,15 @@ class _FairQueue:
         # The used time of the share that was served last.
         self.used_s = 0.0
         self._arrivals = count()
+        self._shares = count()
+
+    def new_spread(self) -> float:
+        """Return the factor, from 0.5 to 1.5, for all expected times of a new share.
+
+        Without it, similar clients would all wait at one position. The next client would then wait
+        for the whole expected time of each, however little time it needs itself.
+        """
+        return 0.5 + next(self._shares) * _GOLDEN_RATIO % 1
 
     def push(self, share: "Share", expected_s: float = 0.0) -> None:
         share.used_s = max(share.used_s, self.used_s - _CREDIT_S)
@@ -177,13 +188,14 @@ class TimeBudget:
 class Share:
     """One client's part of the budget, and the jobs that wait for it."""
 
-    __slots__ = ("_fair_queue", "_jobs", "_new_jobs", "_queued", "budget", "used_s")
+    __slots__ = ("_fair_queue", "_jobs", "_new_jobs", "_queued", "_spread", "budget", "used_s")
 
     def __init__(self, budget: TimeBudget, fair_queue: _FairQueue) -> None:
         self.budget = budget
         # A new client has no credit, or a storm of new connections would starve the others.
         self.used_s = fair_queue.used_s
         self._fair_queue = fair_queue
+        self._spread = fair_queue.new_spread()
         self._jobs: deque[tuple[Job, bool]] = deque()
         # Only the first job that begins new work is in ``_jobs``. The others wait here.
         self._new_jobs: deque[Job] = deque()
@@ -212,8 +224,8 @@ class Share:
         with the other jobs, so that requests in progress finish before many more begin.
 
         ``expected_s`` is the time that the job and the work that it begins will need. An idle
-        client waits as if it had used that time already. The work then runs without waiting for
-        all other clients at each step, while its objects are still in the processor's caches.
+        client waits as if it had used about that time already. The work then runs without waiting
+        for all other clients at each step, while its objects are still in the processor's caches.
         """
         if new:
             self._new_jobs.append(job)
@@ -221,7 +233,7 @@ class Share:
             self._jobs.append((job, new))
         if not self._queued:
             self._queued = True
-            self._fair_queue.push(self, expected_s)
+            self._fair_queue.push(self, self._spread * expected_s)
             self.budget.fall_behind()
 
     @property
