@@ -64,8 +64,10 @@ type SearchRequest struct {
 	Provisional bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	// In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`.
 	FailedSpansOnly bool `protobuf:"varint,16,opt,name=failed_spans_only,json=failedSpansOnly,proto3" json:"failed_spans_only,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Omit the warnings about missing fields and the hints about an empty result, for which the search would have to read further lines.
+	SkipDiagnosis bool `protobuf:"varint,17,opt,name=skip_diagnosis,json=skipDiagnosis,proto3" json:"skip_diagnosis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchRequest) Reset() {
@@ -210,6 +212,13 @@ func (x *SearchRequest) GetFailedSpansOnly() bool {
 	return false
 }
 
+func (x *SearchRequest) GetSkipDiagnosis() bool {
+	if x != nil {
+		return x.SkipDiagnosis
+	}
+	return false
+}
+
 // A range of offsets in one partition. Offsets and partitions that do not exist have no hits.
 type SearchOffsets struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -296,7 +305,11 @@ type SearchCounting struct {
 	// this. See `SearchProgress.cut`.
 	AllowCut bool `protobuf:"varint,7,opt,name=allow_cut,json=allowCut,proto3" json:"allow_cut,omitempty"`
 	// Set `SearchCount.series`. Brokers up to version 0.5.0 ignore it.
-	NameSeries    bool `protobuf:"varint,8,opt,name=name_series,json=nameSeries,proto3" json:"name_series,omitempty"`
+	NameSeries bool `protobuf:"varint,8,opt,name=name_series,json=nameSeries,proto3" json:"name_series,omitempty"`
+	// With `interval_ms`, end the counts with groups for the whole time range, which have no `bucket_start_ms`: one for each returned
+	// series, and one without `values` for all hits. The latter is missing if the series overlap or did not all fit into memory.
+	// Brokers up to version 0.6.0 ignore it.
+	Totals        bool `protobuf:"varint,9,opt,name=totals,proto3" json:"totals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +396,13 @@ func (x *SearchCounting) GetAllowCut() bool {
 func (x *SearchCounting) GetNameSeries() bool {
 	if x != nil {
 		return x.NameSeries
+	}
+	return false
+}
+
+func (x *SearchCounting) GetTotals() bool {
+	if x != nil {
+		return x.Totals
 	}
 	return false
 }
@@ -1801,7 +1821,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\x1a!millstream/v1/search_traces.proto\x1a millstream/v1/search_usage.proto\"\x84\x04\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\x1a!millstream/v1/search_traces.proto\x1a millstream/v1/search_usage.proto\"\xab\x04\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -1819,13 +1839,14 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\aoffsets\x18\r \x01(\v2\x1c.millstream.v1.SearchOffsetsR\aoffsets\x12\x16\n" +
 	"\x06fields\x18\x0e \x03(\tR\x06fields\x12 \n" +
 	"\vprovisional\x18\x0f \x01(\bR\vprovisional\x12*\n" +
-	"\x11failed_spans_only\x18\x10 \x01(\bR\x0ffailedSpansOnlyB\b\n" +
+	"\x11failed_spans_only\x18\x10 \x01(\bR\x0ffailedSpansOnly\x12%\n" +
+	"\x0eskip_diagnosis\x18\x11 \x01(\bR\rskipDiagnosisB\b\n" +
 	"\x06_limit\"o\n" +
 	"\rSearchOffsets\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x04R\vstartOffset\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x03 \x01(\x04R\tendOffset\"\xed\x01\n" +
+	"end_offset\x18\x03 \x01(\x04R\tendOffset\"\x85\x02\n" +
 	"\x0eSearchCounting\x12\x16\n" +
 	"\x06fields\x18\x01 \x03(\tR\x06fields\x12\x1f\n" +
 	"\vinterval_ms\x18\x02 \x01(\x04R\n" +
@@ -1838,7 +1859,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x06top_by\x18\x06 \x01(\tR\x05topBy\x12\x1b\n" +
 	"\tallow_cut\x18\a \x01(\bR\ballowCut\x12\x1f\n" +
 	"\vname_series\x18\b \x01(\bR\n" +
-	"nameSeries\"\x90\x02\n" +
+	"nameSeries\x12\x16\n" +
+	"\x06totals\x18\t \x01(\bR\x06totals\"\x90\x02\n" +
 	"\x0eSearchResponse\x12,\n" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
