@@ -19,10 +19,10 @@ from copy import copy
 
 from msgspec.structs import replace
 
-from millstream_server.alerts.decisions.numbers import number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState, Status, TransitionEvent
 from millstream_server.alerts.decisions.wording import EXAMPLES_MAX, overflow_message, summary
+from millstream_server.alerts.numbers import number_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX, Key
 
 #: This many groups of a rule notify within ``ANNOUNCING_MS``. The rest share one notification.

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
-from millstream_server.alerts.decisions.numbers import number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.alerts.numbers import number_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.standing.arrivals.ranges import LATE_MS, ArrivalRange
 from millstream_server.search.standing.windows.model import Key

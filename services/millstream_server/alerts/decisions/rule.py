@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
-from millstream_server.alerts.decisions.numbers import Measured, exact_number
 from millstream_server.alerts.kinds import KINDS, LINE_KINDS, Kind, RuleSelection
+from millstream_server.alerts.numbers import Measured, exact_number
 from millstream_server.search.language.parser import quote_positions
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import StandingQuery

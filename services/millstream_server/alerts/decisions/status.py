@@ -6,10 +6,10 @@ from heapq import nlargest
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_server.alerts.decisions.line_period import line_period
 from millstream_server.alerts.decisions.machine import RuleMachine
-from millstream_server.alerts.decisions.numbers import number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import query_of, shown_group
+from millstream_server.alerts.numbers import number_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.terms.templates import condition_for_id
 

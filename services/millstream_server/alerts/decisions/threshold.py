@@ -15,9 +15,9 @@ from millstream_server.alerts.decisions.condition import (
     awaits_lines,
     update_value,
 )
-from millstream_server.alerts.decisions.numbers import highest
 from millstream_server.alerts.decisions.periods import HeldPeriod, PendingPeriods
 from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.alerts.numbers import highest
 from millstream_server.search.standing.windows.model import Key, QueryWindow
 
 # Missing lines cannot have raised the count or these statistics.

@@ -13,9 +13,9 @@ from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.flapping import FlapDetector
 from millstream_server.alerts.decisions.line_period import line_period
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
-from millstream_server.alerts.decisions.numbers import exact_number, number_of
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
+from millstream_server.alerts.numbers import exact_number, number_of
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 from millstream_server.search.gather.context import SearchContext

@@ -17,8 +17,8 @@ from millstream_metadata.metadata_version import (
     check_alert_options_allowed,
     check_allowed,
 )
-from millstream_server.alerts.decisions.numbers import exact_number, plain
 from millstream_server.alerts.kinds import KINDS, watches_lines
+from millstream_server.alerts.numbers import exact_number, plain
 from millstream_server.catalog.limits import ITEM_BYTES_MAX
 from millstream_server.catalog.names import check_name, check_title, check_topics, invalid
 from millstream_server.cluster.health_rules import GROUP_FINDINGS, FindingCode
