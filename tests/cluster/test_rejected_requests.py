@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry
 from millstream.testing import Cluster
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from tests.cluster.rejected_requests import REQUEST_BYTES, SETTINGS, prepare_kinds
-from tests.fakes.traced_memory import start_tracing
+from tests.fakes.traced_memory import start_tracing, stop_tracing
 
 
 async def falls_below(bytes_max: int) -> bool:
@@ -33,7 +33,7 @@ async def test_no_port_keeps_a_rejected_request_in_memory() -> None:
         gc.disable()
         stack.callback(gc.enable)
         start_tracing()
-        stack.callback(tracemalloc.stop)
+        stack.callback(stop_tracing)
         for name, kind in kinds.items():
             assert await kind.send() == kind.expected, name  # loads the code of this kind
             tracemalloc.clear_traces()

@@ -2,8 +2,11 @@
 
 import itertools
 import sys
+import time
+import traceback
 import tracemalloc
 from collections import deque
+from concurrent.futures import thread
 
 # The strings that are interned, and freed again, between two looks at the memory.
 _FILLERS = 1000
@@ -22,3 +25,19 @@ def start_tracing():
         if tracemalloc.get_traced_memory()[0] - before > 100_000:
             break
     tracemalloc.clear_traces()
+
+
+def stop_tracing():
+    """Stop ``tracemalloc`` while no thread of an executor runs a job.
+
+    Python crashes if tracing stops while a thread allocates without the GIL, as zlib does
+    (https://github.com/python/cpython/issues/128679).
+    """
+    while any(map(_runs_job, sys._current_frames().values())):
+        time.sleep(0.01)
+    tracemalloc.stop()
+
+
+def _runs_job(innermost):
+    codes = (frame.f_code for frame, _ in traceback.walk_stack(innermost))
+    return thread._WorkItem.run.__code__ in codes

@@ -23,7 +23,7 @@ from millstream_server.security.authentication.scram import credential_of
 from millstream_server.security.authentication.scram_exchange import ScramExchange
 from millstream_server.security.quotas.accounts import Accounts
 from tests.fakes.held_timers import HELD_S, HeldTimers
-from tests.fakes.traced_memory import start_tracing
+from tests.fakes.traced_memory import start_tracing, stop_tracing
 from tests.security.kafka_clients import confluent_settings, python_settings
 from tests.security.secured import TIMEOUT_S, secured_cluster
 from tests.waiting import wait_until
@@ -346,7 +346,7 @@ def test_a_connection_without_a_login_holds_little_memory(secured, monkeypatch, 
 
     with ExitStack() as stack:
         start_tracing()
-        stack.callback(tracemalloc.stop)
+        stack.callback(stop_tracing)
         before = held_bytes()
         wires = [stack.enter_context(closing(Wire(secured))) for _ in range(count)]
         for one in wires:

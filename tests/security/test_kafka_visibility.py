@@ -9,6 +9,7 @@ import pytest
 
 from millstream_server.kafka.groups.visibility import visible_assignment, visible_subscription
 from millstream_server.runtime.rpc.access import UNRESTRICTED, Access
+from tests.fakes.traced_memory import stop_tracing
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, request
 from tests.security.secured import acl, secured_cluster
@@ -233,7 +234,7 @@ def test_a_connection_does_not_remember_every_name_that_it_asks_for(nodes):
             client.call(request("api_versions", 0, {}))  # The node is done with the last round.
             blocks = tracemalloc.take_snapshot().traces
         finally:
-            tracemalloc.stop()
+            stop_tracing()
     # Other threads allocate memory too, so only the blocks with the size of a name count.
     assert sum(block.size == sys.getsizeof("x" * 249) for block in blocks) < 6000
 

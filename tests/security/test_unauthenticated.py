@@ -25,7 +25,7 @@ from millstream_server.runtime.transport import pending_logins, server_connectio
 from millstream_server.security.authentication.authenticator import Authenticator
 from tests.fakes.held_timers import HELD_S
 from tests.fakes.raw_http2 import RawClient
-from tests.fakes.traced_memory import start_tracing
+from tests.fakes.traced_memory import start_tracing, stop_tracing
 from tests.programs import installed
 from tests.security.secured import TIMEOUT_S, acl, secured_cluster
 from tests.security.unauthenticated_traffic import GRPC, PUBLISH, grpc_traffic, headers
@@ -104,7 +104,7 @@ async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatc
     monkeypatch.setattr(Authenticator, "log_in", log_in_slowly)
     async with AsyncExitStack() as stack:
         start_tracing()
-        stack.callback(tracemalloc.stop)
+        stack.callback(stop_tracing)
         probe = await stack.enter_async_context(RawClient(port))
         probe.greet()
         clients = [await stack.enter_async_context(RawClient(port)) for _ in range(count)]
