@@ -1,11 +1,12 @@
 """Finds the own values of all fields of some lines.
 
-A table of occurrences has a fixed cost, which wide JSON would pay for hundreds of names. But most
-names are *sole*: they occur at only one place, as a member of JSON or as a header, and at most once
-in a line. Precedence has nothing to decide about them, so their values need no table.
+A table of occurrences has a fixed cost, which wide JSON and printed objects would pay for hundreds
+of names. But most names are *sole*: they occur at only one place, as a member of JSON, a header or
+a pair, and at most once in a line. Precedence has nothing to decide about them, so their values
+need no table.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import lru_cache
 from operator import eq
 
@@ -81,9 +82,13 @@ def listed_values(
     """Yield the values of those named fields that have any. ``listed`` shows the sole names, and
     ``read_keys`` returns the keys of the records."""
     core: dict[str | None, OwnValues] = {}
+    in_pairs = _pair_values(
+        lines,
+        [name for name in names if listed and listed.is_only_pair(name) and _is_ordinary(name)],
+    )
     # An alias comes after its core field, with which it is compared.
     for name in sorted(sorted(names), key=STANDARD_NAMES.__contains__):
-        found: ListedValues | None = None
+        found: ListedValues | None = in_pairs.get(name)
         if listed and _is_ordinary(name):
             if member := listed.sole_member(name):
                 found = _member_values(name, *member)
@@ -123,6 +128,24 @@ def _member_values(name: str, rows: Integers, values: list[object]) -> SoleValue
     is_alone = booleans_of(map(eq, counted, map(str, distinct))).take(codes)
     numbers, texts = numbered(counted, len(counted))
     return SoleValues(name, rows, (numbers.take(codes), texts), TYPE_CODES[int], is_alone=is_alone)
+
+
+def _pair_values(lines: ParsedLines, names: Sequence[str]) -> dict[str, SoleValues]:
+    """Return the values of the names whose pairs are all plain."""
+    if not names:
+        return {}
+    pairs = lines.pairs.plain(names)
+    numbers, distinct = pairs.values.numbered(list[str])
+    types = spelled_type_codes(distinct).take(numbers)
+    texts = pairs.values.objects()
+    is_sure = ~lines.layers.is_unsure.take(pairs.rows)
+    found = {}
+    for name, part in pairs.ranges.items():
+        own = part.start + is_sure[part].nonzero()[0]
+        own_texts = numbered(texts[own].tolist(), len(own))
+        is_alone = ~pairs.is_trimmed[own]
+        found[name] = SoleValues(name, pairs.rows[own], own_texts, types[own], is_alone=is_alone)
+    return found
 
 
 def _header_values(name: str, headers: HeaderSets, is_event: Booleans | None) -> SoleValues | None:

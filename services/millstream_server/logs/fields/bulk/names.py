@@ -12,8 +12,9 @@ from itertools import chain
 import numpy as np
 
 from millstream.record.reserved_headers import STREAM_HEADER
+from millstream_server.logs.columns.buffers import headers_of
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.columns.header_sets import HeaderSets, item_indexes
+from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, is_json
 from millstream_server.logs.fields.bulk.layers.logfmt import ExactPairs
@@ -71,6 +72,7 @@ class LineNames:
         self._members: dict[str, tuple[MemberTree, str, Integers]] = {}
         self._containers: set[str] = set()
         self._header_counts: Counter[str] = Counter()
+        self._pair_counts: Counter[str] = Counter()
         sharing: dict[Members, list[LayerGroup]] = {}
         for group in chain.from_iterable(lines.layers.depths):
             sharing.setdefault(group.members, []).append(group)
@@ -110,7 +112,14 @@ class LineNames:
 
     def is_only_header(self, name: str) -> bool:
         """True if a name occurs in headers, and nowhere else."""
-        return 0 < self._header_counts[name] == self.counts[name] and name not in self._containers
+        return self._has_only(name, self._header_counts[name])
+
+    def is_only_pair(self, name: str) -> bool:
+        """True if a name occurs before equals signs in the texts, and nowhere else."""
+        return self._has_only(name, self._pair_counts[name])
+
+    def _has_only(self, name: str, count: int) -> bool:
+        return 0 < count == self.counts[name] and name not in self._containers
 
     def _add_layers(self, members: Members, groups: list[LayerGroup]) -> None:
         if isinstance(members, JsonObjects):
@@ -190,25 +199,27 @@ class LineNames:
 
     def _add_pairs(self, pairs: TextPairs) -> None:
         if len(pairs.rows):
-            self._add_signs(pairs.pair_names, pairs.rows)
+            self._pair_counts = self._add_signs(pairs.pair_names, pairs.rows)
             indexes, readings = pairs.unsure
             for objects in readings:
                 self._add_objects(objects, pairs.rows[indexes])
 
-    def _add_signs(self, names: PairNames, rows: Integers) -> None:
+    def _add_signs(self, names: PairNames, rows: Integers) -> Counter[str]:
         codes, numbers = names.numbered
         self._spend(numbers)
         counts = np.bincount(codes).tolist()
         unusable = [code for name, code in numbers.items() if not self._add(name, counts[code])]
         self._mark(rows[names.rows[np.isin(codes, unusable)]])
+        return Counter({name: counts[code] for name, code in numbers.items()})
 
     def _add_headers(self, headers: HeaderSets) -> None:
         codes, names = headers.distinct.names
-        bounds, items = item_indexes(headers.distinct.array, headers.codes)
-        codes = codes[items]
+        bounds = headers_of(headers.distinct.array).bounds
+        sets = np.arange(len(headers.distinct)).repeat(np.diff(bounds))
+        row_counts = np.bincount(headers.codes, minlength=len(headers.distinct))
         self._spend(names)
         unusable = []
-        for code, count in enumerate(np.bincount(codes).tolist()):
+        for code, count in enumerate(np.bincount(codes, row_counts[sets]).astype(np.intp).tolist()):
             name = names[code]
             prefixed = HEADERS_PREFIX + name
             if not count or name == STREAM_HEADER:
@@ -219,7 +230,7 @@ class LineNames:
                     self.prefixed[prefixed] += count
             elif not self._add(prefixed, count):
                 unusable.append(code)
-        self._mark(bounds.searchsorted(np.flatnonzero(np.isin(codes, unusable)), "right") - 1)
+        self.is_unnamed |= np.isin(headers.codes, sets[np.isin(codes, unusable)])
 
     def _add(self, name: str, count: int) -> bool:
         """Count a name. Returns False instead if it is not usable."""

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator, Sequence, Set
 from functools import cached_property
 from itertools import repeat
+from typing import NamedTuple
 
 import numpy as np
 
@@ -49,6 +50,18 @@ _JSON_START = '{"'
 _PAIR_SIGNS = ("=", _JSON_START)
 # An escape may spell a name, or an equals sign.
 _UNICODE_ESCAPE = "\\u"
+
+
+class PlainPairs(NamedTuple):
+    """Pairs outside URLs, whose names occur at most once in a text. They are ordered by their names
+    and then by their texts."""
+
+    #: The pairs of each name.
+    ranges: dict[str, slice]
+    rows: Integers
+    values: CodedValues
+    #: Marks the values that also have an untrimmed reading.
+    is_trimmed: Booleans
 
 
 class TextPairs:
@@ -95,6 +108,34 @@ class TextPairs:
         for source, own, values in self._values_at(signs[self.pieces.is_piece[signs]]):
             for column in text_columns(name, MemberTexts(rows[own], values)):
                 yield source, column
+
+    def plain(self, wanted: Sequence[str]) -> PlainPairs:
+        """Return the pairs of some ``names`` in one pass. A name is left out unless all its pairs
+        are plain, and can be found without the parser."""
+        codes, numbers = self.pair_names.numbered
+        texts = self.pair_names.rows
+        pieces = self.pieces
+        is_plain = np.zeros(codes.max() + 1, bool)
+        is_plain[[numbers[name] for name in wanted]] = True
+        is_doubtful = pieces.is_unsure | pieces.in_url | np.isin(texts, self.unsure[0])
+        is_plain[codes[is_doubtful]] = False
+        signs = np.flatnonzero(pieces.is_piece & is_plain[codes])
+        (_, _, values), _, *untrimmed = self._values_at(signs)
+        is_trimmed = np.zeros(len(codes), bool)
+        for _, whole, _ in untrimmed:
+            is_trimmed[whole] = True
+        order = codes[signs].argsort(kind="stable")
+        signs = signs[order]
+        codes = codes[signs]
+        rows = self.rows[texts[signs]]
+        is_plain[codes[1:][(codes[1:] == codes[:-1]) & (rows[1:] == rows[:-1])]] = False
+        bounds = codes.searchsorted(np.arange(len(is_plain) + 1)).tolist()
+        ranges = {
+            name: slice(bounds[code], bounds[code + 1])
+            for name in wanted
+            if is_plain[code := numbers[name]]
+        }
+        return PlainPairs(ranges, rows, values[order], is_trimmed[signs])
 
     def _values_at(self, signs: Integers) -> Iterator[tuple[Source, Integers, CodedValues]]:
         """Yield the values after some signs that begin a piece, with their signs."""
