@@ -31,7 +31,7 @@ MONTHS = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec"
 #: A quotation after a word with one of these endings is kept.
 REASON_ENDINGS = "err|error|failed|msg|message|reason"
 _CACHED_BYTES_MAX = 400
-_CACHED_CLAUSES_MAX = 4096
+_CACHED_RESULTS_MAX = 4096
 _WEEKDAYS = "Mon|Tue|Wed|Thu|Fri|Sat|Sun"
 ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 ZEROED_ID = b"0" * 8
@@ -42,7 +42,7 @@ _HEX_ID = re.compile(
 )
 
 # Until the last step, a value is spelled 0.
-_ATOM = re.compile(rf"[^{SEPARATORS}{UNSPACED}]++")
+_ATOM = re.compile(rf"([^{SEPARATORS}{UNSPACED}]++)")
 _REQUEST = re.compile(
     r"\b((?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) )(/[^\s?\"]*+)[^\s\"]*+(?: HTTP/[0.]++)?"
 )
@@ -124,30 +124,28 @@ def _generalized(data: bytes) -> str:
 _cached = lru_cache(maxsize=8192)(_generalized)
 
 
-class _ClauseCache(dict[str, str]):
+class _RuleCache(dict[str, str]):
     """The results of a rule. Unlike ``lru_cache``, it does not keep those of long texts."""
 
     def __init__(self, rule: Callable[[str], str]) -> None:
         super().__init__()
         self._rule = rule
 
-    def __missing__(self, clause: str) -> str:
-        result = self._rule(clause)
-        if len(self) >= _CACHED_CLAUSES_MAX:
+    def __missing__(self, text: str) -> str:
+        result = self._rule(text)
+        if len(self) >= _CACHED_RESULTS_MAX:
             self.clear()
-        if len(clause) <= _CACHED_BYTES_MAX:
-            self[clause] = result
+        if len(text) <= _CACHED_BYTES_MAX:
+            self[text] = result
         return result
 
 
 def _generalized_clause(clause: str) -> str:
     if '"' in clause or "'" in clause:
         clause = _QUOTED.sub(_generalized_quotation, clause)
-    return _QUALIFIED.sub("0", _ATOM.sub(_generalized_atom, clause))
-
-
-_WITHOUT_PHRASES = _ClauseCache(partial(_PHRASE.sub, "0"))
-_GENERALIZED_CLAUSES = _ClauseCache(_generalized_clause)
+    parts = _ATOM.split(clause)
+    parts[1::2] = map(_GENERALIZED_ATOMS.__getitem__, parts[1::2])
+    return _QUALIFIED.sub("0", "".join(parts))
 
 
 def _generalized_quotation(found: re.Match[str]) -> str:
@@ -160,9 +158,13 @@ def _generalized_quotation(found: re.Match[str]) -> str:
     return found[0] if any(map(states_outcome, words)) else f"{quote}0{quote}{colon}"
 
 
-def _generalized_atom(found: re.Match[str]) -> str:
-    atom = found[0]
+def _generalized_atom(atom: str) -> str:
     word = atom.rstrip(".!?")
     if len(word) > _WORD_LENGTH_MAX or (not word.isalpha() and _VALUE.search(word)):
         return "0" + atom[len(word) :]
     return atom
+
+
+_WITHOUT_PHRASES = _RuleCache(partial(_PHRASE.sub, "0"))
+_GENERALIZED_CLAUSES = _RuleCache(_generalized_clause)
+_GENERALIZED_ATOMS = _RuleCache(_generalized_atom)

@@ -62,7 +62,7 @@ RULES = {
             "logs.patterns.vocabulary",
         ],
         3,
-        "8aaf27ca0721ea5d",
+        "c5014e201e23127c",
     ),
 }
 
