@@ -62,7 +62,7 @@ RULES = {
             "logs.patterns.vocabulary",
         ],
         3,
-        "220e7b37e8d851eb",
+        "c5014e201e23127c",
     ),
 }
 
