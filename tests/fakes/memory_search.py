@@ -34,7 +34,7 @@ def _record(offset, line):
     return offset, time_ms, None, text.encode(), []
 
 
-async def _no_field_changes(task):
+async def no_field_changes(task):
     return pb.ScanResult(field_changes=msgpack.encode([]))
 
 
@@ -78,7 +78,7 @@ class MemoryCluster:
             memory_bytes=self.memory_bytes,
             log_topics=LogTopics(),
             routing=SimpleNamespace(image=image),
-            versions=SchemaVersionChecks(_no_field_changes),
+            versions=SchemaVersionChecks(no_field_changes),
         )
         memory = MergeMemory(self.memory_bytes)
         search = Search(
