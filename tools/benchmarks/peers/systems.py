@@ -34,7 +34,7 @@ class System:
 
     def at(self, version: Version) -> "System":
         """Return this system of Millstream with the servers and the SDK of another version."""
-        servers = type(self.servers.__name__, (self.servers,), {"version": version})
+        servers = type(self.servers.__name__, (self.servers,), {"millstream": version})
         return replace(self, name=f"{self.name} {version.name}", servers=servers)
 
 

@@ -155,7 +155,7 @@ class Turn:
         }
         name = f"{self._system.name}, {library.name}: {workload}"
         try:
-            row = run_client("peers.workload", workload, given, self._servers.version.python)
+            row = run_client("peers.workload", workload, given, self._servers.millstream.python)
         except RuntimeError as error:
             self.failures.append(f"{name} failed: {str(error).splitlines()[-1]}")
             progress(f"{name} failed:\n{error}")

@@ -24,7 +24,7 @@ class MillstreamServers(Servers):
         return commit()
 
     def start(self) -> None:
-        cluster = self.version.cluster(NODES, metadata=NODES, coordinators=self.coordinators)
+        cluster = self.millstream.cluster(NODES, metadata=NODES, coordinators=self.coordinators)
         self._cluster = self._stack.enter_context(cluster)
         self.connection["bootstrap"] = self._cluster.bootstrap_servers
 

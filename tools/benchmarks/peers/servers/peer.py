@@ -36,7 +36,7 @@ class Servers(ABC):
     # How many unmeasured runs of a producer precede the measurements.
     warm_up_runs = 1
     # The version of Millstream that the servers and clients run, if they use it.
-    version = CHECKOUT
+    millstream = CHECKOUT
 
     def __init__(self, programs: Path, folder: Path) -> None:
         self.programs = programs
