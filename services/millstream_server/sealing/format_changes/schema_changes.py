@@ -101,7 +101,7 @@ def is_stale(note: SchemaNote, schemas: Schemas) -> bool:
 
 
 class SchemaSigns(NamedTuple):
-    """What the index of a file shows about the values and the headers of its row groups."""
+    """The signs of schemas that a file's index has for the values and headers of its row groups."""
 
     #: The row groups in which they may name a schema, if only because a summary is incomplete.
     is_possible: Booleans

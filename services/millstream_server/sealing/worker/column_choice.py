@@ -7,8 +7,8 @@ or else of the previous file, are therefore *established*, and a sample only rev
 For example, a field on 4 % of the lines keeps an established column, although it would not get a
 new one. If all columns are taken, a field on 6 % of the lines does not displace it, but a field on
 half of them does. Fields come in bursts, so a column also stays while one sampled line has its
-field and no other field needs its place. It never stays without such a line, because its name would
-then outlive the erasure of the lines that had it.
+field and the file has room for all columns. A column without such a line is removed, because its
+name would otherwise outlive the erasure of the lines with that field.
 """
 
 from collections.abc import Sequence
