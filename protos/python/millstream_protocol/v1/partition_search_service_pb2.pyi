@@ -2115,19 +2115,25 @@ class ArchivedSegmentSource(_message.Message):
 
     PARQUET_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    PLAIN_GROUPS_FIELD_NUMBER: _builtins.int
     parquet: _builtins.bytes
     """The Parquet file."""
     index: _builtins.bytes
     """The search index. Empty: there is none."""
+    @_builtins.property
+    def plain_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The `ScanResult.plain_groups` of earlier scans of this file."""
+
     def __init__(
         self,
         *,
         parquet: _builtins.bytes = ...,
         index: _builtins.bytes = ...,
+        plain_groups: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "parquet", b"parquet"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "parquet", b"parquet", "plain_groups", b"plain_groups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2250,6 +2256,7 @@ class ScanResult(_message.Message):
     BUNDLED_FIELD_NUMBER: _builtins.int
     NEEDS_REGISTRY_FIELD_NUMBER: _builtins.int
     MET_UNKNOWN_SCHEMA_FIELD_NUMBER: _builtins.int
+    PLAIN_GROUPS_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
     """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
     field_changes: _builtins.bytes
@@ -2282,6 +2289,10 @@ class ScanResult(_message.Message):
     def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanResult]:
         """The results for `ScanTask.bundled`, in order. If the time ran out, the last tasks have none."""
 
+    @_builtins.property
+    def plain_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The row groups of an earlier release that the scan had to examine, and in which no record names a schema."""
+
     def __init__(
         self,
         *,
@@ -2296,10 +2307,11 @@ class ScanResult(_message.Message):
         bundled: _abc.Iterable[Global___ScanResult] | None = ...,
         needs_registry: _builtins.bool = ...,
         met_unknown_schema: _builtins.bool = ...,
+        plain_groups: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["decoded", b"decoded", "field_changes", b"field_changes", "findings", b"findings", "missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "decoded", b"decoded", "field_changes", b"field_changes", "findings", b"findings", "index_error", b"index_error", "met_unknown_schema", b"met_unknown_schema", "missing", b"missing", "needs_refresh", b"needs_refresh", "needs_registry", b"needs_registry", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "decoded", b"decoded", "field_changes", b"field_changes", "findings", b"findings", "index_error", b"index_error", "met_unknown_schema", b"met_unknown_schema", "missing", b"missing", "needs_refresh", b"needs_refresh", "needs_registry", b"needs_registry", "outcome", b"outcome", "plain_groups", b"plain_groups", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing", "findings", "decoded", "field_changes"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015

@@ -10,7 +10,6 @@ zero byte nor a header that names a schema. Only its keys are read then, if it h
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -100,36 +99,27 @@ def is_stale(note: SchemaNote, schemas: Schemas) -> bool:
     return note.decoder_version != DECODER_VERSION or any(map(schemas.decoder, note.unknown))
 
 
-class SchemaSigns(NamedTuple):
-    """The signs of schemas that a file's index has for the values and headers of its row groups."""
-
-    #: The row groups in which they may name a schema, if only because a summary is incomplete.
-    is_possible: Booleans
-    #: True if some value does begin with a zero byte, or the name of a schema's header is indexed.
-    is_likely: bool = False
-
-
-def schema_signs(file: SealedFile, index: SearchIndex | None) -> SchemaSigns:
-    """Read the signs of schemas in an index. Raises NotCachedError if it is archived."""
+def may_name_schemas(file: SealedFile, index: SearchIndex | None) -> Booleans:
+    """Return the row groups for which an index does not rule out that a value or a header names a
+    schema. Raises NotCachedError if the index is archived."""
     if index is not None and has_known_parser(file):
         with suppress(UnusableIndexError):  # Then it rules out nothing.
-            return _indexed_signs(file, index)
-    return SchemaSigns(np.ones(len(file.groups), bool), is_likely=index is None)
+            return _not_ruled_out(file, index)
+    return np.ones(len(file.groups), bool)
 
 
-def _indexed_signs(file: SealedFile, index: SearchIndex) -> SchemaSigns:
+def _not_ruled_out(file: SealedFile, index: SearchIndex) -> Booleans:
     """A start summary lacks the lines that a user's parser has read."""
     parser = file.manifest.parser
     missing: Sequence[bytes] = [b""] * len(file.groups)
     starts = StartSummaries(read_summaries(index, START_SUMMARIES, parser.version) or missing)
-    is_shown = starts.beginning_with(0)
+    is_possible = starts.beginning_with(0) | ~starts.is_known | starts.has_unsure_lines
     with_headers = [number for number, group in enumerate(file.groups) if group.has_headers]
-    is_shown[_HEADER_LOOKUP.candidates(index, with_headers)] = True
-    is_possible = is_shown | ~starts.is_known | starts.has_unsure_lines
+    is_possible[_HEADER_LOOKUP.candidates(index, with_headers)] = True
     if parser.rules:
         values = read_summaries(index, VALUE_SUMMARIES, parser.version)
         is_possible |= True if values is None else parsed_groups(ValueSummaries(values))
-    return SchemaSigns(is_possible, bool(is_shown.any()))
+    return is_possible
 
 
 class CurrentNotes:

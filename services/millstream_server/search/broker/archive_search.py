@@ -15,6 +15,7 @@ from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef
 from millstream_server.archive.manifests.loader import between
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.runtime.system.cache_budget import CacheBudget, LruCache
 from millstream_server.sealing.index.layout import FIRST_READ_BYTES
 from millstream_server.search.broker.chunks import archived_chunk, in_time_range
 from millstream_server.search.workers import Workers
@@ -23,6 +24,9 @@ from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.sealed.cached import MissingRanges
+
+_PLAIN_GROUPS_BYTES = 32 << 20
+_FILE_ENTRY_BYTES = 1024
 
 
 class ArchiveSearch:
@@ -35,6 +39,9 @@ class ArchiveSearch:
         self._workers = workers
         # A search has many archived chunks in flight. Only a few may hold their batches in memory.
         self._turns = asyncio.Semaphore(worker_count + 1)
+        # An archived file gets no refresh, and an idle worker exits. Without this memory, searches
+        # would download the values of an earlier release again and again to look for schemas.
+        self._plain_groups: LruCache[list[int]] = LruCache(budget=CacheBudget(_PLAIN_GROUPS_BYTES))
 
     async def search(self, log: Log, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         """Scan or divide a chunk. The response reports failures of the archive. Raises
@@ -145,6 +152,7 @@ class ArchiveSearch:
         if with_index and segment.index is not None:
             index = access.file(listing, segment, segment.index)
             missing.append(MissingRanges(index, ((0, FIRST_READ_BYTES),), is_index=True))
+        task.archived.plain_groups.extend(self._plain_groups.find(parquet.key) or ())
         worker_us = 0
         with access.lease(listing) as lease:
             while missing:
@@ -161,5 +169,8 @@ class ArchiveSearch:
             raise access.corrupt(listing, parquet.key, result.unreadable)
         if index is not None and result.index_error:
             raise access.corrupt(listing, index.key, result.index_error)
+        if result.plain_groups:
+            known = self._plain_groups.get(parquet.key, lambda: ([], _FILE_ENTRY_BYTES))
+            known.extend({*result.plain_groups}.difference(known))
         result.response.worker_us += worker_us
         return result.response

@@ -4,6 +4,7 @@ A key of 8 or 16 bytes with an unknown id looks like a big-endian number or a UU
 no schema, its record counts as unreadable only for a filter that ``needs_decoded_keys``.
 """
 
+from collections.abc import Iterable
 from functools import lru_cache
 
 import numpy as np
@@ -18,9 +19,13 @@ from millstream_server.schemas.decoding.columns import binary_key_ids, prefix_id
 from millstream_server.schemas.decoding.records import decode_record
 from millstream_server.schemas.decoding.registry import Schemas
 from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.messages import BITMAP_OFFSETS, ScanFilter
+from millstream_server.search.scan.counting.columns import counted_fields
+from millstream_server.search.scan.messages import BITMAP_OFFSETS, ScanFilter, filter_of
 from millstream_server.search.scan.record_block import RecordBlock, fields_named_by, within
 from millstream_server.search.scan.source import SourceStep, overlap
+
+# These scans read a key only if their filter or their count names it. A hit reports its own key.
+_KINDS_WITH_NAMED_FIELDS = (None, "hits", "counts", "signatures")
 
 
 @lru_cache(maxsize=1024)
@@ -33,14 +38,23 @@ def needs_decoded_keys(wanted: ScanFilter) -> bool:
     return wanted.language == "erasure" and (wanted.anywhere or KEY in names)
 
 
-def reads_keys(wanted: ScanFilter) -> bool:
-    """True if a filter may miss a record because its key cannot be decoded."""
-    return needs_decoded_keys(wanted) or KEY in _field_names(wanted)
+def reads_keys(request: pb.SearchSpanRequest) -> bool:
+    """False if a key that cannot be decoded has no effect on the result of a scan."""
+    if request.HasField("erasure") or request.WhichOneof("kind") not in _KINDS_WITH_NAMED_FIELDS:
+        return True
+    counted = _shown_names(counted_fields(request.counts.counting).names)
+    return any(
+        name == KEY or name.startswith(KEY_PREFIX)
+        for name in (*_field_names(filter_of(request)), *counted)
+    )
 
 
 def _field_names(wanted: ScanFilter) -> list[str]:
-    named = fields_named_by(compiled(wanted).term)
-    return [shown_name_of(name).removeprefix(WRITTEN_PREFIX) for name in named]
+    return _shown_names(fields_named_by(compiled(wanted).term))
+
+
+def _shown_names(names: Iterable[str]) -> list[str]:
+    return [shown_name_of(name).removeprefix(WRITTEN_PREFIX) for name in names]
 
 
 def unreadable_flags(block: RecordBlock, *, needs_keys: bool) -> Booleans | None:

@@ -149,11 +149,6 @@ class RowGroup(Struct, frozen=True, omit_defaults=True):
         return "key" in self.used_columns or "key_bytes" in self.used_columns
 
     @property
-    def has_binary(self) -> bool:
-        """True if any key or value is stored as bytes."""
-        return "key_bytes" in self.used_columns or "value_bytes" in self.used_columns
-
-    @property
     def has_headers(self) -> bool:
         """True if any row has a header."""
         return "headers" in self.used_columns or "headers_bytes" in self.used_columns

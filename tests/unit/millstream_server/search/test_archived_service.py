@@ -16,12 +16,15 @@ from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather import leaders
+from millstream_server.search.scan.sealed import group_schemas
+from millstream_server.search.scan.sealed.scanner import SealedScanner
 from millstream_server.search.standing.service import StandingQueries, past_series
 from millstream_server.search.standing.windows.model import StandingQuery
 from millstream_server.search.workers import Workers
 from tests.fakes import archiving_brokers
 from tests.fakes.archiving_brokers import NEVER_MS, ArchivingBrokers
 from tests.fakes.broker_node import with_config
+from tests.fakes.event_batches import without_notes
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.standing_cluster import outcome, span_line
 from tests.unit.millstream_server.search.scan.test_sealed_results import (
@@ -352,3 +355,27 @@ async def test_recent_searches_and_alerts_need_no_archive_despite_lines_from_the
         assert outcome(long.window(now_ms)) == (5,)
     finally:
         await queries.close()
+
+
+async def test_old_archived_values_are_examined_for_schemas_only_once(tiers, monkeypatch):
+    with without_notes():
+        await tiers.add_segment(lines(b"\0\0\0\0request failed", time_ms=NOW_MS))
+    await tiers.fill(1)
+    await tiers.evict_before(1)
+    examined, examine, scan = [], group_schemas.examined_note, SealedScanner.pausing_scan
+
+    def noting(file, number, **options):
+        examined.append(number)
+        return examine(file, number, **options)
+
+    def in_new_worker(scanner, *args):
+        return scan(SealedScanner(scanner._files), *args)
+
+    monkeypatch.setattr(group_schemas, "examined_note", noting)
+    monkeypatch.setattr(SealedScanner, "pausing_scan", in_new_worker)
+    assert await tiers.offsets(query="nowhere-to-be-found") == ([], [])
+    assert examined
+    examined.clear()
+    assert await tiers.offsets(query="nowhere-to-be-found") == ([], [])
+    assert len((await tiers.offsets(query="request"))[0]) == 11
+    assert not examined

@@ -2,22 +2,22 @@
 
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.cells import Booleans
 from millstream_server.runtime.system.cache_budget import LruCache
 from millstream_server.schemas.decoding.registry import Schemas
 from millstream_server.sealing.format_changes.schema_changes import (
     NAMING_COLUMNS,
-    SchemaSigns,
     examined_note,
     is_stale,
-    schema_signs,
+    may_name_schemas,
     sufficient_note,
 )
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
-from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.search.scan.unreadable_rows import reads_keys
 from millstream_server.storage.sealed.manifest import (
@@ -30,6 +30,22 @@ _ENTRY_BYTES = 512
 _KEY_BYTES = 64
 
 
+class Examination(NamedTuple):
+    """Determines which row groups of earlier releases a scan must examine."""
+
+    is_erasure: bool = False
+    reads_keys: bool = False
+    #: The row groups in which earlier scans have found no schema.
+    plain_groups: frozenset[int] = frozenset()
+
+    @classmethod
+    def of(cls, task: pb.ScanTask) -> "Examination":
+        """Return the needs of a task."""
+        request = task.request
+        plain_groups = frozenset(task.archived.plain_groups)
+        return cls(request.HasField("erasure"), reads_keys(request), plain_groups)
+
+
 class GroupSchemas:
     """The methods raise RegistryNeeded, and the errors of ``SearchedSegment``."""
 
@@ -39,18 +55,19 @@ class GroupSchemas:
         index: SearchIndex | None,
         cache: LruCache[Any],
         schemas: Schemas,
-        wanted: ScanFilter,
+        examination: Examination,
     ) -> None:
         self.schemas = schemas
         self._file = file
         self._index = index
         self._cache = cache
-        self._wanted = wanted
-        self._is_erasure = wanted.language == "erasure"
+        self._examination = examination
         self._notes: dict[int, SchemaNote] = {}
         self._is_stale: dict[int, bool] = {}
         #: True if a rewrite of the file would spare later scans from decoding or examining rows.
         self.needs_refresh = False
+        #: The row groups in which this scan has looked for schemas, and has found none.
+        self.plain_groups: list[int] = []
 
     def needs_examination(self, number: int) -> bool:
         """True if ``note`` would read the records of a row group."""
@@ -64,7 +81,7 @@ class GroupSchemas:
             self._file.require(numbers, [schema.KEY] if only_keys else NAMING_COLUMNS)
             for number in numbers:
                 note = examined_note(self._file, number, only_keys=only_keys)
-                self._notes[number] = note
+                self._keep(number, note)
                 size_bytes = _ENTRY_BYTES + _KEY_BYTES * len(note.unknown)
                 self._cache.put((self._file.id, "schemas", number), note, size_bytes)
                 self.needs_refresh |= not only_keys and self._file.groups[number].schemas is None
@@ -91,7 +108,9 @@ class GroupSchemas:
         note = self._known_note(number)
         if note is WITHOUT_SCHEMAS:
             return False
-        return note is None or self.is_stale(number) or (self._is_erasure and note.has_text)
+        if note is None or self.is_stale(number):
+            return True
+        return self._examination.is_erasure and note.has_text
 
     def has_unreadable(self, number: int, *, needs_keys: bool) -> bool:
         """True if a row group is known to have had unreadable records when it was sealed. With
@@ -102,39 +121,38 @@ class GroupSchemas:
     def _known_note(self, number: int) -> SchemaNote | None:
         if number not in self._notes:
             group = self._file.groups[number]
-            note = sufficient_note(group, self.schemas)
             if group.schemas is None and self._is_cleared(number):
-                note = WITHOUT_SCHEMAS
-            note = note or self._cache.find((self._file.id, "schemas", number))
-            if note is None:
-                return None
-            self._notes[number] = WITHOUT_SCHEMAS if note == WITHOUT_SCHEMAS else note
-        return self._notes[number]
+                self._notes[number] = WITHOUT_SCHEMAS
+            elif note := sufficient_note(group, self.schemas):
+                self._notes[number] = WITHOUT_SCHEMAS if note == WITHOUT_SCHEMAS else note
+            elif note := self._cache.find((self._file.id, "schemas", number)):
+                self._keep(number, note)
+        return self._notes.get(number)
+
+    def _keep(self, number: int, examined: SchemaNote) -> None:
+        is_plain = examined == WITHOUT_SCHEMAS
+        self._notes[number] = WITHOUT_SCHEMAS if is_plain else examined
+        if is_plain:
+            self.plain_groups.append(number)
 
     def _is_cleared(self, number: int) -> bool:
-        """Without any schema, an examination could only count unreadable records. Logs must not
-        pay for that, so a search examines only a file with a sign of schemas, binary values that
-        the index does not rule out, and the keys that its filter reads."""
-        group = self._file.groups[number]
-        only_keys = self._has_only_keys(number)
-        if only_keys and not group.has_keys:
+        """True if a row group without a note needs no examination. While the registry is empty, no
+        key can be decoded, so keys matter only to a scan that reads them."""
+        if number in self._examination.plain_groups:
             return True
-        if self._is_erasure or not self.schemas.is_empty or (group.has_keys and self._reads_keys):
-            return False
-        return only_keys or not (group.has_binary or self._signs.is_likely)
+        needs_keys = self._examination.reads_keys or not self.schemas.is_empty
+        return self._has_only_keys(number) and not (
+            needs_keys and self._file.groups[number].has_keys
+        )
 
     def _has_only_keys(self, number: int) -> bool:
         """True if nothing but a key can name a schema."""
-        return self._file.groups[number].schemas is None and not self._signs.is_possible[number]
+        return self._file.groups[number].schemas is None and not self._may_name_schemas[number]
 
     @cached_property
-    def _reads_keys(self) -> bool:
-        return reads_keys(self._wanted)
+    def _may_name_schemas(self) -> Booleans:
+        def load() -> tuple[Booleans, int]:
+            return may_name_schemas(self._file, self._index), _ENTRY_BYTES + len(self._file.groups)
 
-    @cached_property
-    def _signs(self) -> SchemaSigns:
-        def load() -> tuple[SchemaSigns, int]:
-            return schema_signs(self._file, self._index), _ENTRY_BYTES + len(self._file.groups)
-
-        signs: SchemaSigns = self._cache.get((self._file.id, "schemas"), load)
-        return signs
+        is_possible: Booleans = self._cache.get((self._file.id, "schemas"), load)
+        return is_possible

@@ -22,6 +22,7 @@ from millstream_server.search.scan.messages import (
     used_schemas,
 )
 from millstream_server.search.scan.scan import pausing_scan
+from millstream_server.search.scan.sealed.group_schemas import Examination
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from millstream_server.search.scan.sealed.source import SealedRecordSource
@@ -61,11 +62,7 @@ class SealedScanner:
         with ExitStack() as opened:
             try:
                 parquet, index = self._files_of(task, opened)
-                return (
-                    yield from self._scan_files(
-                        parquet, index, task.request, is_late, cutoff, schemas
-                    )
-                )
+                return (yield from self._scan_files(parquet, index, task, is_late, cutoff, schemas))
             except NotCachedError as error:
                 return pb.ScanResult(missing=pb.CacheMiss(ranges=msgpack.encode(error.missing)))
 
@@ -73,7 +70,7 @@ class SealedScanner:
         self,
         parquet: RangeReader,
         index: RangeReader | None,
-        request: pb.SearchSpanRequest,
+        task: pb.ScanTask,
         is_late: Callable[[], bool],
         cutoff: HitCutoff,
         schemas: Schemas,
@@ -82,12 +79,18 @@ class SealedScanner:
             file = SealedFile(parquet, self._cache)
         except (CorruptFileError, NewerFormatError) as error:
             raise UnreadableError(str(error)) from error
+        request = task.request
         parsers = ParserSet.decode(request.parsers)
-        segment = SearchedSegment(file, index, self._segments, parsers, schemas, filter_of(request))
+        segment = SearchedSegment(
+            file, index, self._segments, parsers, schemas, Examination.of(task)
+        )
         response = yield from _scan_segment(segment, self._blocks, request, is_late, cutoff)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(
-            response=response, needs_refresh=segment.needs_refresh, index_error=segment.index_error
+            response=response,
+            needs_refresh=segment.needs_refresh,
+            index_error=segment.index_error,
+            plain_groups=segment.schemas.plain_groups,
         )
 
     def _files_of(

@@ -93,7 +93,7 @@ from millstream_server.search.scan.sealed.filter_literals import (
     text_lookup,
     widening_rules,
 )
-from millstream_server.search.scan.sealed.group_schemas import GroupSchemas
+from millstream_server.search.scan.sealed.group_schemas import Examination, GroupSchemas
 from millstream_server.search.scan.sealed.read_ahead import ReadAhead
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.sealed.cached import NotCachedError
@@ -133,7 +133,7 @@ class SearchedSegment:
         cache: SegmentCache,
         parsers: ParserSet = NO_PARSERS,
         schemas: Schemas = NO_SCHEMAS,
-        wanted: ScanFilter = ScanFilter(),  # noqa: B008 - it is immutable
+        examination: Examination = Examination(),  # noqa: B008 - it is immutable
     ) -> None:
         self.parsers = parsers
         self._file = file
@@ -159,7 +159,7 @@ class SearchedSegment:
         self._is_outdated = (
             self._index is None or self._index.is_outdated or parser.version != PARSER_VERSION
         )
-        self.schemas = GroupSchemas(file, self._index, cache.summaries, schemas, wanted)
+        self.schemas = GroupSchemas(file, self._index, cache.summaries, schemas, examination)
 
     @property
     def needs_refresh(self) -> bool:

@@ -30,7 +30,7 @@ QUERIES = (
 )
 FIELDS = ("status", "level", "service", "items.sku", "key")
 # The start summary of a row group with such a line rules out nothing.
-COLOURED = rb'{"log":"\u001b[32mready\u001b[0m","stream":"stdout","time":"2026-01-02T03:04:05Z"}'
+HUGE = b"word " * 60_000
 
 
 @pytest.fixture
@@ -185,28 +185,41 @@ async def test_a_search_reports_old_records_with_a_schema_even_without_any_regis
         assert unreadable_in(await assert_alike(log, query, **request))
 
 
-async def test_one_old_row_group_with_a_schema_has_the_doubtful_ones_examined(tmp_path):
+@pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
+@pytest.mark.parametrize("old_format", [1, 4])
+async def test_old_text_with_a_schema_is_reported_although_no_summary_shows_it(
+    old_format, stored, tmp_path
+):
     shop = Shop()
-    values = [shop.note({"customer": "somebody"})] * 200 + [COLOURED]
+    values = [shop.note({"customer": "somebody"}), HUGE]
     batches = [stored_batch([(n, NOW_MS, None, each, []) for n, each in enumerate(values)])]
-    log = sealed(SealedLog, tmp_path, shop, batches, old_format=4, group_bytes=1000)
+    log = sealed(stored, tmp_path, shop, batches, old_format=old_format, group_bytes=10**6)
     shop.registry = shop.states[0]
-    [warning] = unreadable_in(await assert_alike(log, "nowhere-to-be-found"))
-    assert "200" in warning
+    assert unreadable_in(await assert_alike(log, "nowhere-to-be-found"))
+
+
+@pytest.mark.parametrize("count", [{"fields": ["key"]}, {"statistics": ["distinct(@key.id)"]}])
+async def test_a_count_of_old_keys_reports_those_with_a_schema(count, tmp_path):
+    shop = Shop()
+    records = [(0, NOW_MS, shop.note({"customer": "somebody"}), b"some line", [])]
+    log = sealed(SealedLog, tmp_path, shop, [stored_batch(records)], old_format=4)
+    shop.registry = shop.states[0]
+    assert unreadable_in(await assert_alike(log, "", count=count))
 
 
 @pytest.mark.parametrize(
     ("line", "is_read"),
-    [(b"some line", False), (COLOURED, False), (b"\0\0\0\0002026-01-02 INFO started", True)],
+    [(b"some line", False), (HUGE, True), (b"\0\0\0\0002026-01-02 INFO started", True)],
+    ids=["ordinary", "huge", "zero bytes"],
 )
 async def test_old_logs_give_no_warning_without_any_registry(line, is_read, tmp_path, reads):
     shop = Shop()
-    batches = [stored_batch([(n, NOW_MS, b"web-1", line, []) for n in range(50)])]
+    batches = [stored_batch([(n, NOW_MS, b"web-1", line, []) for n in range(3)])]
     log = sealed(SealedLog, tmp_path, shop, batches, old_format=4)
     shop.registry = shop.states[0]
     reads.clear()
     assert not (await log.search("nowhere-to-be-found")).progress.warnings
-    assert bool(reads) == is_read
+    assert bool(reads) == log.needs_refresh == is_read
     assert not (await log.search("key=nowhere-to-be-found")).progress.warnings
 
 
