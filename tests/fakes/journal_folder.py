@@ -9,6 +9,7 @@ from tests.programs import installed
 #: The time of the first entry. Each further entry is a tenth of a second later.
 START_MS = 1_767_600_000_000
 # See https://systemd.io/JOURNAL_FILE_FORMAT/.
+_SEQUENCE_OFFSET = 72
 _LAST_NUMBER_OFFSET = 160
 
 
@@ -58,6 +59,12 @@ class JournalFolder:
         moved = self.write(*entries, append_to=moved)
         path.unlink()
         return moved
+
+    def set_sequence(self, path, sequence):
+        """Replace the random id of a file's sequence, so that stored cursors can name it."""
+        with path.open("r+b") as file:
+            file.seek(_SEQUENCE_OFFSET)
+            file.write(sequence.to_bytes(16, "big"))
 
     def _set_next_number(self, path, number):
         if not path.exists():

@@ -76,3 +76,9 @@ def test_a_stored_snapshot_keeps_the_search_mode_and_how_policies_and_rules_read
     expected = {"new": True, "old": False}
     assert {name: record.reads_schemas for name, record in policies.items()} == expected
     assert {name: record.names_positions for name, record in rules.items()} == expected
+
+
+def test_a_stored_snapshot_keeps_all_digits_of_a_threshold():
+    rules = golden_image("version-17-exact-above.hex").catalog.rules
+    limits = {name: (record.rule.above, record.rule.exact_above) for name, record in rules.items()}
+    assert limits == {"exact": (2**53 + 4, str(2**53 + 3)), "double": (0.5, "")}

@@ -30,7 +30,7 @@ from tests.fakes.sealed_files import Batches, Disk, rows_in, unframed
 
 pytestmark = pytest.mark.slow
 
-GOLDEN = Path(__file__).parent / "golden" / "format-5"
+GOLDEN = Path(__file__).parent / "golden"
 
 
 def golden_batches(shop):
@@ -232,15 +232,28 @@ async def test_a_rewrite_gets_the_registry_and_waits_for_a_schema_that_is_on_its
     assert not stale_groups(disk, jobs.SealedSource(job.target, 0, 30), shop)
 
 
+def golden_source(disk, name, next_offset):
+    paths = jobs.SealedPaths("/golden.outline", "/golden.parquet", "/golden.search")
+    for path in astuple(paths):
+        disk.files.open(path, create=True).write(0, [(GOLDEN / name / path[1:]).read_bytes()])
+    return jobs.SealedSource(paths, 0, next_offset)
+
+
 def test_the_golden_files_of_format_5_can_be_read_and_refreshed():
     shop = Shop()
     disk = disk_of(shop, group_bytes=3000)
-    paths = jobs.SealedPaths("/golden.outline", "/golden.parquet", "/golden.search")
-    for path in astuple(paths):
-        disk.files.open(path, create=True).write(0, [(GOLDEN / path[1:]).read_bytes()])
-    source, batches = jobs.SealedSource(paths, 0, 240), golden_batches(shop)
+    source, batches = golden_source(disk, "format-5", 240), golden_batches(shop)
     assert disk.open(source).format_version == 5
     assert rows_in(disk.filled(source)) == rows_in(batches)
     assert lines_in(disk, source)[:120] == [(None, text_of(order(n))) for n in range(120)]
     assert 0 < len(stale_groups(disk, source, shop)) < len(disk.open(source).groups)
     assert lines_in(disk, disk.rewrite(source)) == lines_in(disk, disk.seal(batches))
+
+
+def test_a_golden_manifest_lists_the_schemas_of_its_decoded_keys_and_values():
+    shop = Shop()
+    disk = disk_of(shop)
+    source = golden_source(disk, "used-schemas", 30)
+    assert rows_in(disk.filled(source)) == rows_in(shop.batches(Random(5), [["note", "key"]]))
+    [group] = disk.open(source).groups
+    assert group.schemas.used == ((shop.note.id, False), (shop.key.id, True))

@@ -11,6 +11,7 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.decisions.line_period import line_period
 from millstream_server.alerts.decisions.state import Alert
+from millstream_server.alerts.numbers import number_of
 from millstream_server.alerts.storage import ledger
 from millstream_server.alerts.storage.history_lines import event_in
 from millstream_server.alerts.storage.ledger import AlertLedger
@@ -295,3 +296,29 @@ def test_a_stored_state_remembers_that_a_waiting_error_was_a_consequence():
     world.fail_over(105)
     assert [each.was_consequence for each in world.machine.state.undecided.values()] == [True]
     assert world.run(200) == []
+
+
+def with_exact_values():
+    """Return the world of a golden state at second 5. A sum over the elements of an array has a
+    firing that is not yet delivered. The sum and the threshold have the same nearest double."""
+    return World(
+        group_by=("items.sku", "items.size"),
+        statistic="sum(items.price)",
+        above=float(2**53 + 3),
+        exact_above=str(2**53 + 3),
+    )
+
+
+def test_a_stored_state_and_its_history_keep_all_digits_and_the_paired_query():
+    world = with_exact_values()
+    world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-exact_values.bin").read_bytes())
+    world.fail_over(5)
+    state = world.machine.state
+    [alert] = state.alerts.values()
+    assert (state.rule.threshold, number_of(alert)) == (2**53 + 3, 2**53 + 5)
+    assert alert.has_overlaps
+    world.publish()
+    stored = event_in((GOLDEN / "history-1-exact_values.jsonl").read_bytes())
+    assert (stored.value, stored.exact_value) == (2**53 + 4, str(2**53 + 5))
+    assert stored.query == 'paired=<"items.sku===tea items.size===large">'
+    assert list(map(event_in, world.history)) == [stored]

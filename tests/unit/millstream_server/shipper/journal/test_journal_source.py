@@ -545,6 +545,20 @@ def test_the_stored_cursors_of_the_boots_are_resumed(machine, journal):
     assert machine.messages == ""
 
 
+def write_import(journal):
+    """The golden cursor of the boot is that of "a", and the one with ``;z=import`` that of "b"."""
+    file = journal.write("a", {"MESSAGE": "b", "_BOOT_ID": []})
+    journal.set_sequence(file, 7)
+    return file
+
+
+def test_the_stored_cursor_of_an_import_is_resumed(machine, journal):
+    shutil.copytree(GOLDEN.with_name("positions_v1_journal_import"), machine.state)
+    journal.write("c", {"MESSAGE": "d", "_BOOT_ID": []}, append_to=write_import(journal))
+    assert machine.run() == ["c", "d"]
+    assert machine.messages == ""
+
+
 def test_an_interrupted_again_is_continued_in_all_boots(machine, journal):
     write_two_boots(journal)
     everything = machine.run()
