@@ -200,6 +200,7 @@ _API_KEYS = "|".join(
 )
 # Many senders make a record of each line of a key. A full line has 64 characters, or 70
 # in OpenSSH's format. It is the whole text, or follows the prefix of CRI or of syslog.
+# A certificate's lines look the same, so they are masked too.
 _KEY_LINE_START = r"[0-9a-f]{0,15}[A-Zg-z+/][A-Za-z0-9+/]{46}"
 _KEY_LINE_HINT = rf"(?:(?m:^)|[^\nA-Za-z0-9+/]){_KEY_LINE_START}"
 _KEY_LINE = (
