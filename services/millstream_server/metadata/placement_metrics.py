@@ -1,4 +1,7 @@
-"""Metrics of the active controller about leaders, in-sync replicas and reassignments."""
+"""Metrics of the active controller about leaders, in-sync replicas and reassignments.
+
+The controller exports them, because no broker could report a partition whose brokers are all down.
+"""
 
 from collections.abc import Callable, Iterable
 

@@ -4,6 +4,8 @@ A consumer that is catching up reads as fast as the broker allows, which delays 
 So while records arrive, each cold read is followed by a pause that is proportional to the duration
 of the read. The pause is short on an idle machine. On a busy machine it leaves the CPUs to the new
 records. There are no pauses while no records arrive.
+
+Event loop lag would not measure the load, because it can be zero while all processors are busy.
 """
 
 # The length of a pause as a multiple of the read's duration. `make bench NAME=backlog` measures the
