@@ -101,13 +101,28 @@ resource. For example, `Produce` needs WRITE on a transactional id only in a tra
 - Allowing READ, WRITE, DELETE or ALTER also allows DESCRIBE, and allowing ALTER_CONFIGS also allows DESCRIBE_CONFIGS. A denial implies nothing else.
 - CREATE on the cluster allows creating any topic. Automatic creation needs CREATE too.
 - A [parser](../logs/parsers.md#permissions) or a [policy](../logs/policies.md#permissions) needs ALTER on all topics that its patterns could select.
-- Alert rules, saved searches and dashboards also have [owners](../logs/alerts.md#permissions). A rule on consumers needs only DESCRIBE on its topics and groups.
+- Alert rules, saved searches and dashboards also have [owners](#alert-rules-saved-searches-and-dashboards). A rule on consumers needs only DESCRIBE on its topics and groups.
 - `ConfigureQueue` needs READ on each topic whose dead-letter topic it changes, WRITE on the dead-letter topic, and CREATE if that is missing.
 - In `SchemaService`, the topic is [that of the subject](../design/schemas.md#permissions), and WRITE allows the calls that need READ. Only the
   global settings and a registration that chooses its id need ALTER on the cluster.
 - WRITE on any topic includes IDEMPOTENT_WRITE on the cluster.
 - Listings, descriptions and patterns omit forbidden resources. Without DESCRIBE_CONFIGS, a topic's description has only the setting
   `message.timestamp.type`. On the Kafka port, DESCRIBE on the cluster lists all groups.
+
+## Alert rules, saved searches and dashboards
+
+The [owner](../logs/alerts.md#permissions) is the user who created the item. An administrator has ALTER on the cluster. A dashboard's panel counts as a saved search.
+
+| action | allowed for |
+| --- | --- |
+| add, change or test a destination | administrators |
+| change, mute or delete a rule or saved search | its owner and administrators |
+| see a rule's values and history | its owner, and users who may read every topic that it could select |
+| see a definition and its state | all of these; for `@logs`, READ on all of its existing topics (at least one) suffices |
+| see a rule on consumers | its owner, and users who may describe every group and topic that it could select |
+| see a rule on health | its owner, and users who may describe the cluster and all groups, and read all topics |
+| open a saved search of `@logs` | also users who may read the log topics that its owner may read |
+| open a saved search of all topics, the console's default | also readers of all log topics, and users who share a readable topic with its owner |
 
 ## gRPC, HTTP and OTLP
 

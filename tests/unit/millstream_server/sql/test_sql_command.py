@@ -52,7 +52,7 @@ def address():
             for n, line in enumerate(APP):
                 producer.send("logs.app", json.dumps(line), partition=0)
                 producer.send("own", f"{n}|paid")
-            producer.send("recent", access_line(0))
+            producer.send("orders", json.dumps({"status": "placed", "total": 19.9}))
             for text in ("1.1", "1.10"):
                 names = ("version", "app.version", "apiVersion", "conversion")
                 producer.send("versions", json.dumps(dict.fromkeys(names, text)), partition=0)
@@ -405,7 +405,7 @@ def test_the_commands_of_the_manual_work(run):
     commands = re.findall("^millstream sql (.*)", (ROOT / "docs/logs/sql.md").read_text(), re.M)
     assert commands
     for words in commands:
-        code, out, err = run(*shlex.split(words), "--topics", "recent")
+        code, out, err = run(*shlex.split(words))
         assert (code, bool(out)) == (0, True), err
 
 
