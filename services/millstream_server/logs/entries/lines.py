@@ -6,6 +6,7 @@ from operator import add
 from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
+from millstream_server.logs.entries.long_json import JSON_LINE_BYTES_MAX
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.fields.split_lines import SPLIT_HEADER_BYTES, piece_length, split_point
 
@@ -22,7 +23,8 @@ class NumberedLines(NamedTuple):
 
 
 class LineSplitter:
-    """Holds the unfinished last line, and returns it in pieces if it exceeds ``bytes_max``."""
+    """Holds the unfinished last line, and returns it in pieces if it exceeds ``bytes_max``. A line
+    of JSON must also exceed ``JSON_LINE_BYTES_MAX``."""
 
     def __init__(
         self,
@@ -62,7 +64,7 @@ class LineSplitter:
             self._take_lines("\n", self.encoding, lines)
         if len(held) > self._bytes_max + 4:
             self._take_lines("\r", self.encoding, lines)
-        while len(held) > self._bytes_max + 4:
+        while len(held) > self._bytes_max + 4 and not self._waits_for_json(self.encoding):
             self._take(self._piece_bytes(self.encoding), self.encoding, lines)
             offset = lines.offsets[-1]
             text = lines.texts[-1]
@@ -80,6 +82,12 @@ class LineSplitter:
             self._take_lines("\r", self.encoding, lines)
             self._take(len(self._held), self.encoding, lines)
         return lines
+
+    def _waits_for_json(self, encoding: str) -> bool:
+        if len(self._held) > JSON_LINE_BYTES_MAX or self.offset in self.split_ids:
+            return False
+        start = self._held[:_DETECTION_BYTES].decode(encoding, "replace")
+        return start.lstrip(_PADDING).startswith("{")
 
     def _take_lines(self, ending: str, encoding: str, lines: NumberedLines) -> None:
         separator = ending.encode(encoding)

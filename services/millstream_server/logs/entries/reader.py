@@ -54,6 +54,7 @@ from millstream_server.logs.entries.joining import (
     surely_starts_entry,
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLines
+from millstream_server.logs.entries.long_json import leading_members
 from millstream_server.logs.entries.parsed_starts import ParsedStarts
 from millstream_server.logs.entries.runs import RunFinder
 from millstream_server.logs.entries.source_parsers import (
@@ -239,6 +240,9 @@ class EntryReader:
         self._timeline = SourceTimeline(zone, conventions)
         self._parsers = SourceParsers(parsers, zone, conventions)
         self._splits = 0
+        # The id and the timestamp of the last line that was returned in pieces.
+        self._last_split_id = ""
+        self._last_split_ms = 0
         self._drafts: deque[_EntryDraft | _EntryRun] = deque()
         # By stream, the draft that may continue.
         self._open: dict[Hashable, _EntryDraft] = {}
@@ -385,7 +389,13 @@ class EntryReader:
             index += 1
 
     def _read_line(self, offset: int, text: str, has_trace_sign: bool, now_ms: int) -> None:
-        time_ms = self._timeline.read(text, now_ms)
+        split_id = self._splitter.split_ids.get(offset)
+        if split_id is None:
+            time_ms = self._timeline.read(text, now_ms)
+        elif split_id == self._ids.at(offset):
+            time_ms = self._timeline.read(leading_members(text), now_ms)
+        else:  # A time in a later piece is only a part of the message.
+            time_ms = None
         self._add_line(_EntryDraft(offset, text, time_ms, now_ms), has_trace_sign)
 
     def _add_run(self, run: _EntryRun) -> None:
@@ -623,6 +633,10 @@ class EntryReader:
         if not draft.split_id and len(value) + headers_bytes(headers) <= self._bytes_max:
             return [entry]
         split_id = draft.split_id or self._ids.at(draft.offset)
+        if split_id == self._last_split_id and draft.stream is None:
+            time_ms = self._last_split_ms
+        self._last_split_id = split_id
+        self._last_split_ms = time_ms
         headers = (*headers, (SPLIT_HEADER, split_id.encode()))
         limit = max(self._bytes_max - headers_bytes(headers), self._bytes_max // 2)
         pieces = [TextEntry(piece, time_ms, headers) for piece in pieces_of(value, limit)]

@@ -8,6 +8,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from millstream_server.logs.entries import cut_lines
+from millstream_server.logs.entries.long_json import JSON_LINE_BYTES_MAX
 from millstream_server.logs.entries.reader import EntryReader
 from tests.fakes.stack_traces import FAILURES
 
@@ -376,3 +377,41 @@ def test_the_pieces_of_a_line_keep_their_id_wherever_reading_resumes(wrap, monke
         reader = EntryReader(position=position, split_seed="seed", open_split_ids=ids)
         pieces += (reader.feed(data[position:], 0) + reader.finish(0))[:-1]
     assert len({dict(piece.headers)["split_line"] for piece in pieces}) == 1
+
+
+OWN = "2026-01-05T08:00:00Z"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+@pytest.mark.parametrize("step", [100_000, 1 << 30])
+@pytest.mark.parametrize(
+    "template",
+    [
+        '{"time": "TIME", "message": "TEXT"}',
+        '{"level": "info", "msg": "TEXT", "time": "TIME"}',
+        '{"log": "TEXT\\n", "stream": "stdout", "time": "TIME"}',
+        "TIME INFO TEXT",
+    ],
+)
+def test_all_pieces_of_a_long_line_have_its_time(template, step, encoding):
+    line = template.replace("TIME", OWN).replace("TEXT", "word " * 300_000)
+    entries = read(f"{line}\n".encode(encoding), step)
+    assert len(entries) > 1
+    assert {entry.timestamp_ms for entry in entries} == {ms(OWN)}
+
+
+def test_a_json_line_that_is_too_long_to_hold_has_the_time_among_its_first_members():
+    earlier = {"order": {"time": "2020-01-01T00:00:00Z", "items": [1, 2]}, "note": 'a "}, b'}
+    line = json.dumps({**earlier, "time": OWN, "message": "word " * (JSON_LINE_BYTES_MAX // 4)})
+    entries = read(f"{line}\n", 100_000)
+    assert "".join(entry.value.decode() for entry in entries) == line
+    assert {entry.timestamp_ms for entry in entries} == {ms(OWN)}
+
+
+def test_a_later_piece_takes_neither_a_time_in_its_text_nor_that_of_its_arrival():
+    data = (f"{OWN} INFO\t" + "2020-01-01T00:00:00Z\t" * 150_000 + "\nnext\n").encode()
+    reader, entries = EntryReader(), []
+    for start in range(0, len(data), 500_000):
+        entries += reader.feed(data[start : start + 500_000], ms(NOW) + start)
+    assert len(entries) > 2
+    assert {entry.timestamp_ms for entry in entries} == {ms(OWN)}
