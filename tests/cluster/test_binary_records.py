@@ -6,8 +6,9 @@ import socket
 import subprocess
 import sys
 import uuid
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
+from http.client import HTTPConnection
 from time import time_ns
 
 import confluent_kafka
@@ -180,6 +181,27 @@ def test_http_lines_lose_only_the_rejected_line(admin, client, topic, address):
     assert (response["stored"], response["rejected"]) == (2, 1)
     assert stored(client, topic) == [b"first", b"last MASKED-emails"]
     assert admin.describe_policy("emails").recent_rejected_records == 1
+
+
+def test_the_rejected_lines_of_coinciding_requests_count_once(admin, address):
+    tenant = uuid.uuid4().hex[:8]
+    admin.create_topics([NewTopic(f"logs.{tenant}", 1, 1)])
+    admin.wait_for_topics([f"logs.{tenant}"])
+    headers = {"Content-Type": "application/json", "X-Scope-OrgID": tenant}
+    with ExitStack() as stack:
+        admin.create_policy(Policy("emails", f"logs.{tenant}", mask="email"))
+        stack.callback(admin.delete_policy, "emails")
+        connections = [
+            stack.enter_context(closing(HTTPConnection(address, timeout=LIMIT_S))) for _ in range(8)
+        ]
+        for _ in range(3):
+            for connection in connections:
+                entries = [(time_ns(), "first"), (time_ns(), "\0\0\0\0\1\x16bo@shop.org")]
+                body = loki_pushes.as_json(({"app": "shop"}, entries))
+                connection.request("POST", "/loki/api/v1/push", body, headers)
+            for connection in connections:
+                assert b"emails matches a binary" in connection.getresponse().read()
+        assert admin.describe_policy("emails").recent_rejected_records == 3 * len(connections)
 
 
 def test_a_long_line_that_is_rejected_does_not_count_as_stored(admin, client, topic, address):

@@ -9,6 +9,7 @@ from millstream.record.protobuf_fields import delimited_tag
 from millstream.record.wire import encode_varint
 from millstream.v1.record_pb2 import Records
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
+from millstream_server.logs.masking import binary
 
 _HEADERS_TAG = encode_varint(delimited_tag(Records.HEADERS_FIELD_NUMBER))
 
@@ -36,6 +37,14 @@ class PartitionLines(Struct):
         self.timestamps_ms += later.timestamps_ms
         self.keys += later.keys
         self.headers.extend(later.headers)
+
+    def may_have_binary(self) -> bool:
+        """False if no part of a line is binary in any topic, so that no mask rejects a line."""
+        names = b"".join(self.headers.names)
+        if binary.KEY_SCHEMA_NAME in names or binary.VALUE_SCHEMA_NAME in names:
+            return True
+        parts = b"\n".join([*self.values, *filter(None, self.keys), *self.headers.values])
+        return binary.may_have_binary(parts, is_log_topic=False)
 
     def payload(self, timestamp_deltas_ms: Sequence[int] | None) -> tuple[bytes, ...]:
         """Return the payload of a batch with these lines, in pieces."""

@@ -52,8 +52,9 @@ class SharedBatches:
             return False
         if batch is None or batch.size_bytes + size_bytes > batch_bytes_max:
             batch = self._open[key] = _OpenBatch()
-            # The work is for all senders, so it must not count as that of the first.
-            run = self._run(key, batch, destination, caller)
+            # The work is for all senders, so it has neither the context nor the deadline of the
+            # first.
+            run = self._run(key, batch, destination, caller._replace(deadline_s=None))
             self._tasks.add(task := self._loop.create_task(run, context=Context()))
             task.add_done_callback(self._tasks.discard)
         batch.add(lines, size_bytes)

@@ -162,11 +162,16 @@ class LineStore(Struct, frozen=True):
     traces_topic: Callable[[Caller], str]
 
     def writer(
-        self, caller: Caller, size: int, shared: SharedBatches | None = None
+        self,
+        caller: Caller,
+        size: int,
+        shared: SharedBatches | None = None,
+        *,
+        counts_dropped: bool = False,
     ) -> "LineWriter":
         """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement. With
-        ``shared``, the caller must have no deadline, and ``LineWriter.dropped`` is incomplete."""
-        return LineWriter(self, caller, size, shared)
+        ``shared``, ``LineWriter.dropped`` is incomplete unless ``counts_dropped`` is set."""
+        return LineWriter(self, caller, size, shared, counts_dropped=counts_dropped)
 
 
 class LineWriter:
@@ -174,7 +179,13 @@ class LineWriter:
     each partition. Its coroutines raise ServiceError UNAVAILABLE after a temporary error."""
 
     def __init__(
-        self, store: LineStore, caller: Caller, request_bytes: int, shared: SharedBatches | None
+        self,
+        store: LineStore,
+        caller: Caller,
+        request_bytes: int,
+        shared: SharedBatches | None,
+        *,
+        counts_dropped: bool,
     ) -> None:
         #: The number of lines that can never be stored, and the error of the first.
         self.rejected = 0
@@ -187,7 +198,8 @@ class LineWriter:
         self._caller = caller
         self._request_bytes = request_bytes
         self._shared = shared
-        self._shared_bytes_max = _SHARED_BYTES_MAX
+        self._counts_dropped = counts_dropped
+        self._has_policies = False
         self._has_stored = False
         # Half of the request size limit is reserved for the request's other fields.
         self._portion_bytes_max = min(_PORTION_BYTES, store.request_bytes_max // 2)
@@ -229,8 +241,7 @@ class LineWriter:
         topic, topic_settings = found
         partition = store.publisher.partition_for(topic, source.partition_key)
         has_policies = topic.topic_id in store.policies.topic_ids
-        if has_policies:  # Sharing must not make a batch need the worker.
-            self._shared_bytes_max = SCREENED_BYTES_MAX
+        self._has_policies |= has_policies
         return LineTarget(source, partition, topic_settings, topic.topic_id, has_policies)
 
     async def apply_policies(self, target: LineTarget, line: WholeLine) -> WholeLine | None:
@@ -359,6 +370,16 @@ class LineWriter:
         calls = [self._publish(destination, lines, size) for destination, lines in portion.items()]
         return calls[0] if len(calls) == 1 else results_of(calls)
 
+    def _shared_bytes_max(self, records: PartitionLines) -> int:
+        """Return the size of the largest batch that some records may share."""
+        if not self._has_policies:
+            return _SHARED_BYTES_MAX
+        # A leader reports only the total of a batch's dropped lines. And after the rejection of a
+        # shared batch, each request publishes its lines again, so a mask would count them twice.
+        if self._counts_dropped or records.may_have_binary():
+            return 0
+        return SCREENED_BYTES_MAX  # Sharing must not make a batch need the worker.
+
     async def _publish(
         self, destination: tuple[str, int], records: PartitionLines, size: int | None = None
     ) -> None:
@@ -372,7 +393,9 @@ class LineWriter:
             if not (
                 shared
                 and size
-                and await shared.publish(destination, records, caller, size, self._shared_bytes_max)
+                and await shared.publish(
+                    destination, records, caller, size, self._shared_bytes_max(records)
+                )
             ):
                 # Other partitions add to the count during the wait, so it is read afterwards.
                 count = await self._store.publisher.publish_lines(topic, partition, records, caller)

@@ -15,6 +15,7 @@ from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.fields.split_lines import kept_split_id, pieces_of, split_ids_in
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.line_service import topic_of
+from millstream_server.logs.ingestion.shared_batches import SharedBatches
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
 from millstream_server.logs.ingestion.text.rejoining import with_whole_lines
@@ -44,6 +45,7 @@ class UploadServicer:
     ) -> None:
         self._store = store
         self._decoder = decoder
+        self._shared = SharedBatches(store.publisher.publish_lines)
         entries = Counter(
             "millstream_uploaded_entries",
             "Log entries in successful requests to /v1/lines, by result: stored or rejected.",
@@ -63,7 +65,8 @@ class UploadServicer:
         else:
             text = await self._decoder.request(upload.checked_text, body, slow=True)
         # The call holds the body three times: encoded, parsed, and as bytes.
-        with self._store.writer(caller, 3 * len(body) + len(text)) as writer:
+        memory_bytes = 3 * len(body) + len(text)
+        with self._store.writer(caller, memory_bytes, self._shared, counts_dropped=True) as writer:
             # The table of calls has charged only the compressed size.
             caller.account.charge(BYTES_IN, max(0, len(text) - len(body)))
             writing = _RunningUpload(writer, request, request.host or caller.host)

@@ -5,11 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
+from prometheus_client import CollectorRegistry
 
+from millstream.v1.line_service_pb2 import WriteLinesRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.logs.ingestion.retries import RetryFilter
+from millstream_server.logs.ingestion.text.servicer import UploadServicer
 from millstream_server.logs.ingestion.writer import LineSource, LineStore
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import Caller
@@ -37,9 +40,11 @@ class Leader:
         self.is_replicating.set()
         clock = SimpleNamespace(wall_ms=lambda: 0, monotonic_ms=lambda: 0)
         policies = SimpleNamespace(topic_ids=policy_topics)
-        budget = ByteBudget(100, "test")
-        store = LineStore(self, budget, clock, {}, 10**6, 0, None, None, policies, None)
+        budget = ByteBudget(1000, "test")
+        store = LineStore(self, budget, clock, {}, 10**6, 0, None, lambda _: (), policies, None)
         self._filter = RetryFilter(store, lambda: None)
+        self.deadlines_s = []
+        self._uploads = UploadServicer(store, None, CollectorRegistry())
 
     async def writable_topic(self, name, caller):
         return SimpleNamespace(topic_id=b"id", configs={})
@@ -49,6 +54,7 @@ class Leader:
 
     async def publish_lines(self, name, partition, lines, caller):
         self.attempts += 1
+        self.deadlines_s.append(caller.deadline_s)
         await self.is_replicating.wait()
         if self.errors:
             raise self.errors.pop()
@@ -57,7 +63,7 @@ class Leader:
         if secrets := [n for n, line in enumerate(lines.values) if line.startswith(b"secret")]:
             raise RejectedRecordsError(lines.values[secrets[0]].decode(), secrets)
         self.batches.append(b" ".join(lines.values).decode())
-        return 0
+        return lines.values.count(b"noise")
 
     async def send(self, text, caller=ANN):
         """Return the number of rejected lines, and the first reason."""
@@ -71,6 +77,11 @@ class Leader:
             return writer.rejected, writer.first_error and writer.first_error.message.split()[0]
 
         return await self._filter.store_once(caller, "logs", text.encode(), 1, write)
+
+    async def upload(self, text, caller=ANN):
+        """Send each word as a line to ``/v1/lines``, and return the response."""
+        request = WriteLinesRequest(text=text.replace(" ", "\n").encode())
+        return await self._uploads.write_lines(request, caller)
 
     async def send_all(self, *texts):
         return await asyncio.gather(*map(self.send, texts), return_exceptions=True)
@@ -159,3 +170,28 @@ async def test_a_request_waits_for_replication_even_if_the_first_is_cancelled():
     leader.is_replicating.set()
     assert await second == STORED
     assert leader.batches == ["a b"]
+
+
+async def test_lines_that_a_mask_may_reject_are_published_once_and_alone():
+    leader = Leader([b"id"])
+    results = await leader.send_all("a", "secret1\0", "b", "secret2\0")
+    assert [type(result) for result in results] == [tuple, ServiceError] * 2
+    assert (leader.batches, leader.attempts) == (["a b"], 3)
+
+
+async def test_uploads_share_a_batch_without_the_deadline_of_the_first():
+    leader = Leader()
+    uploads = leader.upload("a b", ANN._replace(deadline_s=1.0)), leader.upload("c")
+    assert [response.stored for response in await asyncio.gather(*uploads)] == [2, 1]
+    assert (leader.batches, leader.deadlines_s) == (["a b c"], [None])
+
+
+async def test_an_upload_reports_only_its_own_rejected_lines():
+    first, second = await asyncio.gather(*map(Leader().upload, ["a", "secret b c"]))
+    assert (first.stored, first.rejected, first.first_error) == (1, 0, "")
+    assert (second.stored, second.rejected, second.first_error) == (2, 1, "secret (topic logs)")
+
+
+async def test_uploads_to_a_topic_with_policies_count_their_own_dropped_lines():
+    responses = await asyncio.gather(*map(Leader([b"id"]).upload, ["a", "noise b noise"]))
+    assert [response.dropped for response in responses] == [0, 2]
