@@ -8,7 +8,8 @@ from millstream._text.reporting import check_literal_value
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.properties import with_standard_names
 
-_VARIABLES = {
+#: The setting that each variable holds.
+VARIABLES = {
     "MILLSTREAM_TOKEN": "token",
     "MILLSTREAM_TOKEN_FILE": "token.file",
     "MILLSTREAM_USERNAME": "username",
@@ -20,9 +21,9 @@ _SETTINGS = ("token", "token.file", *_PASSWORD_SETTINGS)
 
 def from_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the credentials in the environment as client settings. Empty variables are unset."""
-    for name in _VARIABLES:
+    for name in VARIABLES:
         check_literal_value(name, environment.get(name, ""))
-    return {key: environment[name] for name, key in _VARIABLES.items() if environment.get(name)}
+    return {key: environment[name] for name, key in VARIABLES.items() if environment.get(name)}
 
 
 def override(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[str, str]:

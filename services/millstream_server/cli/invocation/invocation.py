@@ -33,6 +33,7 @@ from millstream_server.cli.invocation.properties import (
     server_admin_file,
     with_implied_tls,
     with_standard_names,
+    with_variables,
 )
 from millstream_server.runtime.text.control_characters import visible_lines
 from millstream_server.runtime.text.time_formats import parse_duration_ms
@@ -72,6 +73,8 @@ class Invocation:
     timeout_s: float = DEFAULT_TIMEOUT_S
     assume_yes: bool = False
     dry_run: bool = False
+    # The environment variable of each property that has its value from one.
+    variables: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def bootstrap_servers(self) -> str:
@@ -144,7 +147,10 @@ class Invocation:
         """Return ``sentence_of`` an error, with the advice for a session if it was used."""
         if error.code == "UNAUTHENTICATED" and sessions.uses_session(self.properties, os.environ):
             suggestion = "; run `millstream login` to get a new session"
-        return sentence_of(error, self.bootstrap_servers, suggestion)
+        sentence = sentence_of(error, self.bootstrap_servers, suggestion)
+        if error.code == "INVALID_CONFIG":
+            return with_variables(sentence, self.variables)
+        return sentence
 
     def without_commits(self) -> "Invocation":
         """Return an invocation whose consumers commit no offsets, even if -X or --config names a
@@ -443,6 +449,7 @@ def build_invocation(common: Mapping[str, Any], environment: Mapping[str, str]) 
         timeout_s=timeout_ms / 1000,
         assume_yes=common["assume_yes"],
         dry_run=common["dry_run"],
+        variables=_variables_behind(properties, environment),
     )
 
 
@@ -456,22 +463,37 @@ def properties_of(common: Mapping[str, Any], environment: Mapping[str, str]) -> 
     }
     assigned = parse_assignments(common.get("properties") or (), "-X")
     path = environment.get("MILLSTREAM_CONFIG")
+    named_by = "MILLSTREAM_CONFIG" if path else ""
     if not path and not _names_cluster(common, assigned, environment):
         path = server_admin_file()
     if path and not common.get("config"):
-        properties = credentials.override(properties, read_properties_file(path))
+        properties = credentials.override(properties, read_properties_file(path, named_by))
     properties = credentials.override(properties, credentials.from_environment(environment))
     if path := common.get("config"):
-        properties = credentials.override(properties, read_properties_file(path))
+        properties = credentials.override(properties, read_properties_file(path, "--config"))
     properties = credentials.override(properties, assigned)
     flags = {"token.file": common.get("token_file"), "username": common.get("login_user")}
     properties = credentials.override(
         properties, {key: value for key, value in flags.items() if value}
     )
-    properties[BOOTSTRAP] = joined_servers(
-        common.get("bootstrap_servers") or [properties[BOOTSTRAP]]
-    )
+    if servers := common.get("bootstrap_servers"):
+        properties[BOOTSTRAP] = joined_servers(servers, {})
+    else:
+        variables = _variables_behind(properties, environment)
+        properties[BOOTSTRAP] = joined_servers([properties[BOOTSTRAP]], variables)
     return sessions.with_session(with_implied_tls(properties), environment)
+
+
+def _variables_behind(
+    properties: Mapping[str, str], environment: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the variable of each property whose value is that of the variable."""
+    settings = {"MILLSTREAM_BOOTSTRAP_SERVERS": BOOTSTRAP, **credentials.VARIABLES}
+    return {
+        name: variable
+        for variable, name in settings.items()
+        if name in properties and properties[name] == environment.get(variable)
+    }
 
 
 def _names_cluster(

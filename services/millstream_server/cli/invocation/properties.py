@@ -29,17 +29,30 @@ def with_standard_names(properties: Mapping[str, str]) -> dict[str, str]:
     return {standard_name(name): value for name, value in properties.items()}
 
 
-def joined_servers(values: Iterable[str]) -> str:
+def with_variables(message: str, variables: Mapping[str, str]) -> str:
+    """Add to an error about settings which variables hold them, given each setting's variable."""
+    words = re.split("[ ,;]", message)
+    notes = [
+        f"{name} is set by {variable}" for name, variable in variables.items() if name in words
+    ]
+    return "; ".join([message, *notes])
+
+
+def joined_servers(values: Iterable[str], variables: Mapping[str, str]) -> str:
     """Join values of ``bootstrap.servers``, and reduce each URL to its origin. Messages and file
-    names then do not depend on the console's page. Raises InvalidConfigError."""
-    return ",".join(_origins(value) if _URL.search(value) else value for value in values)
+    names then do not depend on the console's page. Raises InvalidConfigError ``with_variables``."""
+    return ",".join(_origins(value, variables) if _URL.search(value) else value for value in values)
 
 
-def _origins(value: str) -> str:
+def _origins(value: str, variables: Mapping[str, str]) -> str:
     # Imported here, because a command without a URL may not need the SDK at all.
+    from millstream import InvalidConfigError
     from millstream._client.bootstrap import parse_bootstrap
 
-    return str(parse_bootstrap(value))
+    try:
+        return str(parse_bootstrap(value))
+    except InvalidConfigError as error:
+        raise InvalidConfigError(with_variables(error.message, variables)) from None
 
 
 def with_implied_tls(properties: dict[str, str]) -> dict[str, str]:
@@ -63,23 +76,25 @@ def parse_assignments(items: Iterable[str], flag: str) -> dict[str, str]:
     return out
 
 
-def read_properties_file(path: str) -> dict[str, str]:
+def read_properties_file(path: str, named_by: str = "") -> dict[str, str]:
     """Read client properties from a file: TOML if its name ends in ``.toml``, ``key=value`` lines
-    otherwise. Raises UsageError if it cannot be read."""
+    otherwise. Raises UsageError if it cannot be read. The error mentions ``named_by``, which is the
+    option or the variable that holds the path."""
     # Imported here, because a command without settings may not need the SDK at all.
     from millstream._client.config import standard_name
     from millstream_server.runtime.text.settings_files import parse_settings
 
+    shown = f"{named_by} {path}" if named_by else path
     try:
         with open(path, "rb") as file:
             data = file.read()
     except OSError as error:
-        raise UsageError(f"cannot read --config {path}: {error.strerror}") from None
+        raise UsageError(f"cannot read {shown}: {error.strerror}") from None
     is_toml = path.lower().endswith(".toml")
     try:
         settings = parse_settings(data, path, is_toml=is_toml, standard_name=standard_name)
     except ValueError as error:
-        raise UsageError(f"--config {path}: {error}") from None
+        raise UsageError(f"{shown}: {error}") from None
     return {setting.name: _text(setting.value) for setting in settings}
 
 
