@@ -36,6 +36,13 @@ def with_field(text: str, field: str) -> str:
     return f"{function}({quoted_name(field)})"
 
 
+def in_words(text: str) -> str:
+    """Return a statistic or ``count`` for a message. Only the name ``occurrences``, which the
+    Overview uses on the reader's behalf, does not explain itself."""
+    is_clear = text == "count" or parse_statistic(text).function != "occurrences"
+    return text if is_clear else "number of requests"
+
+
 def parse_statistic(text: str) -> Statistic:
     """Return the statistic with a name. Raises ValueError with a message for users."""
     if len(text) > (_INTERNAL_LENGTH_MAX if INTERNAL_PREFIX in text else _LENGTH_MAX):

@@ -33,6 +33,7 @@ from millstream_server.search.results.counts.steps import (
 )
 from millstream_server.search.results.counts.table import WHOLE_RANGE, GroupTable
 from millstream_server.search.scan.counting.bulk import add_counts, padded_numbers
+from millstream_server.search.statistics.names import in_words
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 from millstream_server.search.terms.groups import group_condition, name_for
@@ -359,7 +360,7 @@ class CountTotals:
 def _cut_message(cut: pb.SearchCut, scored_by: str, *, is_forced: bool) -> str:
     """Return ``SearchCut.message``. A forced cut has fewer series than the client asked for."""
     total = f" of {cut.total_series:,}" if cut.HasField("total_series") else ""
-    top = f"the top {cut.returned_series:,}{total} by {scored_by}"
+    top = f"the top {cut.returned_series:,}{total} by {in_words(scored_by)}"
     text = f"These are {top}."
     if is_forced:
         text = f"The result was cut to {top}, because all groups do not fit into memory."

@@ -79,6 +79,16 @@ async def test_many_traces_are_an_estimate_that_says_so():
     assert found.value == pytest.approx(3000, rel=found.relative_error)
 
 
+@pytest.mark.parametrize(
+    ("top_by", "words"), [(OCCURRENCES, "number of requests"), ("", "count"), ("max(n)", "max(n)")]
+)
+async def test_the_note_about_omitted_groups_calls_occurrences_requests(top_by, words):
+    lines = [{"service": name, "n": 1} for name in ("shop", "shop", "bank")]
+    counting = {"fields": ["service"], "statistics": [OCCURRENCES, "max(n)"], "top": 1}
+    result = await MemoryCluster(logs=[lines]).search(count={**counting, "top_by": top_by})
+    assert result.progress.cut.message == f"These are the top 1 of 2 by {words}."
+
+
 def test_the_overview_counts_occurrences_only_if_every_broker_can():
     for version in (SCHEMAS_VERSION - 1, SCHEMAS_VERSION):
         panels = overview(version).panels
