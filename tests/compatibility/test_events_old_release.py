@@ -18,11 +18,10 @@ from tests.checker.events import (
     text_of,
     value_of,
 )
-from tests.cluster.released import command, python, run_version, unpack_release
+from tests.cluster.released import command, python, run_version
 from tests.cluster.restored import committed_values
 from tests.cluster.rolling_restart import restart
 from tests.cluster.scraping import values
-from tests.compatibility.test_rolling_upgrade import RELEASES
 from tests.sealing import wait_until_sealed
 from tests.tiered_topics import archive_settings
 from tests.waiting import LIMIT_S, wait_until
@@ -139,8 +138,10 @@ def count_copies(broker: NodePlan, result: str) -> float:
     return sum(values(broker.admin_port, "millstream_seal_copies_total", result=result))
 
 
-def test_the_release_reads_what_new_brokers_seal_and_its_files_are_decoded_later(tmp_path):
-    release, archive = unpack_release(tmp_path, RELEASES["0.6.0"]), tmp_path / "archive"
+def test_the_release_reads_what_new_brokers_seal_and_its_files_are_decoded_later(
+    release_0_6, tmp_path
+):
+    archive = tmp_path / "archive"
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster",
@@ -154,7 +155,7 @@ def test_the_release_reads_what_new_brokers_seal_and_its_files_are_decoded_later
         new, old = plan.with_role("broker")
         for node in plan.nodes:
             node.folder.mkdir(parents=True, exist_ok=True)
-            run_version(node, release)
+            run_version(node, release_0_6)
         with LocalCluster(plan, command=command) as cluster:
             cluster.start()
 
@@ -176,7 +177,7 @@ def test_the_release_reads_what_new_brokers_seal_and_its_files_are_decoded_later
                     assert count_copies(follower, "rejected") == 0
                 assert admin.describe_quorum().metadata_version < LATEST_VERSION
                 for folder in (new.folder / "data", old.folder / "data", archive):
-                    assert read_with(release, folder) == set(orders.values)
+                    assert read_with(release_0_6, folder) == set(orders.values)
 
                 upgrade(old)
                 wait_until(

@@ -16,9 +16,8 @@ from millstream import (
 )
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
-from tests.cluster.released import command, format_with, unpack_release
+from tests.cluster.released import command, format_with
 from tests.compatibility.test_feature_gate import NEW, switch
-from tests.compatibility.test_rolling_upgrade import RELEASES
 from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
 
@@ -100,11 +99,7 @@ class Shop:
         assert len({each.body["id"] for each in self.webhook.accepted()}) == len(self.expected)
 
 
-def test_no_known_error_is_new_with_any_mix_of_leaders_and_evaluators(tmp_path):
-    old = unpack_release(tmp_path, RELEASES["0.6.0"])
-    # A node reports the version of its installed package, which would be that of this tree.
-    (package := old / "services/millstream-0.6.0.dist-info").mkdir()
-    (package / "METADATA").write_text("Metadata-Version: 2.1\nName: millstream\nVersion: 0.6.0\n")
+def test_no_known_error_is_new_with_any_mix_of_leaders_and_evaluators(release_0_6, tmp_path):
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster",
@@ -117,13 +112,13 @@ def test_no_known_error_is_new_with_any_mix_of_leaders_and_evaluators(tmp_path):
         plan.with_role("metadata")[0].config["auto.leader.rebalance.enable"] = False
         with (
             LocalCluster(
-                plan, command=command, prepare=lambda _: format_with(old, plan)
+                plan, command=command, prepare=lambda _: format_with(release_0_6, plan)
             ) as cluster,
             Webhook() as webhook,
         ):
             cluster.start()
             with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
-                upgrade(Shop(cluster, admin, webhook), old)
+                upgrade(Shop(cluster, admin, webhook), release_0_6)
 
 
 def upgrade(shop, old):

@@ -8,20 +8,14 @@ from millstream import Admin, Schema, UnsupportedError
 from millstream.testing import Cluster
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
-from tests.cluster.released import command, python, run_version, unpack_release
-from tests.compatibility.test_rolling_upgrade import RELEASES
+from tests.cluster.released import command, python, run_version
 from tests.repository import ROOT
 from tests.waiting import LIMIT_S, wait_until
 
 pytestmark = pytest.mark.full
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    return unpack_release(tmp_path_factory.mktemp("release"), RELEASES["0.6.0"])
-
-
-def test_schemas_are_unsupported_while_a_node_runs_the_release(released, tmp_path):
+def test_schemas_are_unsupported_while_a_node_runs_the_release(release_0_6, tmp_path):
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path,
@@ -33,7 +27,7 @@ def test_schemas_are_unsupported_while_a_node_runs_the_release(released, tmp_pat
         )
         for node in plan.nodes:
             node.folder.mkdir(parents=True, exist_ok=True)
-            run_version(node, released if node.role == "metadata" else ROOT)
+            run_version(node, release_0_6 if node.role == "metadata" else ROOT)
         with LocalCluster(plan, command=command) as cluster:
             cluster.start()
             with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
@@ -42,12 +36,12 @@ def test_schemas_are_unsupported_while_a_node_runs_the_release(released, tmp_pat
                     admin.register_schema("orders-value", Schema('"int"'))
 
 
-def test_a_backup_by_the_releases_command_has_the_schemas(released, tmp_path):
+def test_a_backup_by_the_releases_command_has_the_schemas(release_0_6, tmp_path):
     url = (tmp_path / "backup").as_uri()
     with Cluster() as cluster, Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         schema_id = admin.register_schema("orders-value", Schema('"int"')).version.id
         words = ["-m", "millstream_server.cli", "backup", url, "-b", cluster.bootstrap_servers]
-        subprocess.run([*python(released), *words], timeout=LIMIT_S, check=True)
+        subprocess.run([*python(release_0_6), *words], timeout=LIMIT_S, check=True)
     assert not list(tmp_path.rglob("*.schemas"))
     with (
         Cluster(restore_from=url) as cluster,

@@ -142,11 +142,7 @@ class Searches:
         check_derived_fields(self.metadata_version, request.query, names, count.statistics)
         principal = principal_text(caller.principal)
         hints += scope.hints(self._routing.image, principal)
-        leaders = Leaders(context, caller)
-        search = Search(
-            context,
-            leaders,
-            self._memory,
+        search = self._search_for(caller)(
             request,
             scope,
             position,
@@ -176,18 +172,8 @@ class Searches:
         position = SearchPosition(*times_ms, context.clock.wall_ms())
         await self._refresh()
         position.add(scope.topics(self._routing.image))
-        leaders = Leaders(context, caller)
-        search = Search(
-            context,
-            leaders,
-            self._memory,
-            request,
-            scope,
-            position,
-            (),
-            uses,
-            aggregation,
-            logql=logql,
+        search = self._search_for(caller)(
+            request, scope, position, (), uses, aggregation, logql=logql
         )
         responses = self.with_policies(
             search.responses(), request.topics, "", caller, accepts_topic
@@ -195,6 +181,10 @@ class Searches:
         async with contextlib.aclosing(responses):
             async for response in responses:
                 yield response
+
+    def _search_for(self, caller: Caller) -> partial[Search]:
+        """Return the constructor of a caller's searches on this broker."""
+        return partial(Search, self._context, Leaders(self._context, caller), self._memory)
 
     async def with_policies(
         self,

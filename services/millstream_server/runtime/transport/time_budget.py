@@ -16,6 +16,8 @@ from collections import deque
 from collections.abc import Callable
 from itertools import count
 
+from millstream_server.runtime.system.even_spread import spread_fraction
+
 Job = Callable[[], object]
 
 # Raft's minimum election timeout is thirty times as long.
@@ -40,8 +42,6 @@ _CHARGE_S_MAX = 0.005
 # time, so to get a similar latency it needs a larger share than clients that keep many requests in
 # flight.
 _SINGLE_JOB_PART = 0.25
-# The multiples of this number have evenly spread fractional parts.
-_GOLDEN_RATIO = 0.618034
 
 
 class _FairQueue:
@@ -60,7 +60,7 @@ class _FairQueue:
         Without it, similar clients would all wait at one position. The next client would then wait
         for the whole expected time of each, however little time it needs itself.
         """
-        return 0.5 + next(self._shares) * _GOLDEN_RATIO % 1
+        return 0.5 + spread_fraction(next(self._shares))
 
     def push(self, share: "Share", expected_s: float = 0.0) -> None:
         share.used_s = max(share.used_s, self.used_s - _CREDIT_S)

@@ -20,6 +20,7 @@ from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.name_counts import count_names
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.runtime.system.even_spread import spread_fraction
 from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
 
@@ -40,7 +41,6 @@ _QUANTITY_MAX = 1e9
 _NO_CANDIDATES = {*FIXED_KINDS, "time", "message", "exception", "pid", "trace_id", "span_id"}
 # Requests are often counted by this field, and its values are short.
 _CLIENT = "client"
-_GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
 def choose_columns(sample: ParsedLines, reserved: Collection[str]) -> list[FieldColumn]:
@@ -62,7 +62,7 @@ def _sample(lines: RawLines, size: int) -> RawLines:
     """Return evenly spread lines. A fixed step would miss most kinds of lines in a periodic log."""
     if len(lines) <= size:
         return lines
-    rows = sorted({int(step * _GOLDEN_RATIO % 1 * len(lines)) for step in range(size)})
+    rows = sorted({int(spread_fraction(step) * len(lines)) for step in range(size)})
     return lines.take(np.array(rows))
 
 

@@ -20,6 +20,7 @@ from millstream_server.logs.columns.buffers import (
 )
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
+from millstream_server.runtime.system.even_spread import spread_fraction
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.schemas.decoding.columns import in_pieces
 from millstream_server.schemas.decoding.registry import Schemas
@@ -40,7 +41,6 @@ _LINES_MAX = 1024
 _CLUSTER_DISTANCES = [step * (step + 37) // 2 for step in range(16)]
 # A sample of long lines has fewer of them.
 _BYTES_MAX = 4 * 1024 * 1024
-_GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
 def sample_lines(job: RewriteJob, files: Files, schemas: Schemas) -> RawLines:
@@ -60,7 +60,7 @@ def _spread_offsets(job: RewriteJob) -> list[int]:
     chosen = set(offsets[:_LINES_MAX])
     if len(offsets) > _LINES_MAX:
         cluster_count = _LINES_MAX // len(_CLUSTER_DISTANCES)
-        starts = (int(step * _GOLDEN_RATIO % 1 * len(offsets)) for step in range(cluster_count))
+        starts = (int(spread_fraction(step) * len(offsets)) for step in range(cluster_count))
         indexes = (start + distance for start in starts for distance in _CLUSTER_DISTANCES)
         chosen = {offsets[index % len(offsets)] for index in indexes}
     if job.erased:
