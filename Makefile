@@ -295,7 +295,7 @@ bench/events: setup ## Measure disk use, sealing, lookups and sums of Avro order
 bench/queues: setup ## Compare queues with RabbitMQ and NATS, and Celery with Redis: ONLY WORKERS RECORDS DELAYED RATE SECONDS REPEAT PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.queues
 
-bench/small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
+bench/small: setup ## Compare the cost of small requests with an earlier version, Kafka and VictoriaLogs: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.small
 
 bench/search: setup ## Measure disk use, sealing and searches of logs, beside VictoriaLogs: CORPUS SENDER BATCH TOPICS PARSERS MEGABYTES REPEAT SECONDS ONLY BASELINE VICTORIALOGS

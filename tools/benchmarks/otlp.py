@@ -20,7 +20,7 @@ import sys
 import tempfile
 import time
 from base64 import b64decode
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from itertools import cycle, islice, product
@@ -53,21 +53,27 @@ _SIZES = (512, _SMALL)
 _LINES = 5 * 512
 _RESOURCE = {"service.name": "shop", "host.name": "shop-1"}
 _RATIO_MAX = 0.5
-# A placeholder for the time of an export's first record.
-_FIRST_TIME_NS = 1_234_567_890_123_456_789
+#: A placeholder for the time of an export's first record.
+FIRST_TIME_NS = 1_234_567_890_123_456_789
 _KINDS = {str: "string_value", int: "int_value", float: "double_value", bool: "bool_value"}
 
 
-def log_export(lines: list[bytes], encoding: str) -> bytes:
+def sample_logs(count: int) -> list[bytes]:
+    """Return the first lines of the sample logs, without spans."""
+    sample = sample_lines(time.time_ns() // 10**6, Random(1))
+    return list(islice((line.value for line in sample if not line.is_span), count))
+
+
+def log_export(lines: list[bytes], encoding: str, resource: Mapping[str, str] = _RESOURCE) -> bytes:
     """Encode sample lines as one export, with their fields as attributes."""
     request = ExportLogsServiceRequest()
     logs = request.resource_logs.add()
-    for key, name in _RESOURCE.items():
+    for key, name in resource.items():
         logs.resource.attributes.add(key=key, value={"string_value": name})
     records = logs.scope_logs.add().log_records
     for line in map(json.loads, lines):
         record = records.add(
-            time_unix_nano=time.time_ns() if records else _FIRST_TIME_NS,
+            time_unix_nano=time.time_ns() if records else FIRST_TIME_NS,
             severity_text=line.pop("level"),
             body={"string_value": line.pop("message")},
             trace_id=bytes.fromhex(line.pop("trace_id", "")),
@@ -85,20 +91,20 @@ def log_export(lines: list[bytes], encoding: str) -> bytes:
     return json.dumps(document, separators=(",", ":")).encode()
 
 
-def _distinct(bodies: list[bytes], encoding: str) -> Iterator[bytes]:
-    """Repeat the exports, each with a new time, because a broker does not store a retry."""
+def with_new_times(bodies: list[bytes], encoding: str) -> Iterator[bytes]:
+    """Repeat the requests, each with a new time, because a broker does not store a retry."""
 
     def encoded(time_ns: int) -> bytes:
         return time_ns.to_bytes(8, "little") if encoding == "Protobuf" else b"%d" % time_ns
 
-    for before, after in cycle([body.split(encoded(_FIRST_TIME_NS)) for body in bodies]):
+    for before, after in cycle([body.split(encoded(FIRST_TIME_NS)) for body in bodies]):
         yield before + encoded(time.time_ns()) + after
 
 
 def _cpu_per_export_s(
     cluster: LocalCluster, bodies: list[bytes], encoding: str, seconds: float
 ) -> float:
-    [pid], count, endless = broker_pids(cluster), 0, _distinct(bodies, encoding)
+    [pid], count, endless = broker_pids(cluster), 0, with_new_times(bodies, encoding)
     headers = {"Content-Type": _CONTENT_TYPES[encoding]}
     with closing(HTTPConnection(cluster.bootstrap_servers, timeout=60)) as connection:
         before_s, end_s = cpu_seconds_with_workers(pid), time.monotonic() + seconds
@@ -130,8 +136,7 @@ def _compare(stack: ExitStack) -> None:
     clusters = {version.name: stack.enter_context(version.cluster(1)) for version in versions}
     for cluster in clusters.values():
         create_topic(cluster, "otlp-logs", "fsync")
-    sample = sample_lines(time.time_ns() // 10**6, Random(1))
-    lines = list(islice((line.value for line in sample if not line.is_span), _LINES))
+    lines = sample_logs(_LINES)
     report, seconds = Report(), integer("SECONDS", 2)
     for encoding, size in product(_CONTENT_TYPES, _SIZES):
         title = f"{encoding}, exports of {size} lines"

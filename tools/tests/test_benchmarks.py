@@ -18,7 +18,7 @@ from tools.benchmarks.queues.ledger import Ledger, job
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import BUCKET_MS, RARE_LITERAL, SHORT_WORD, Lines, count_in
 from tools.benchmarks.search.timing import worker_cpu_seconds
-from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
+from tools.benchmarks.small.raw_senders import GrpcSender, HttpSender, KafkaSender, send_for
 from tools.benchmarks.transactions.goals import COLUMNS, add_goals, title
 
 
@@ -29,6 +29,7 @@ def test_raw_senders_stop_at_a_rejected_request(tmp_path, request) -> None:
     for sender in (
         KafkaSender(node.kafka_bootstrap, "missing", 99),
         GrpcSender(node.address, b"missing-topic-id", 0),
+        HttpSender(node.address, "/v1/logs", "application/json", iter([b"{"])),
     ):
         with sender.socket, pytest.raises(BenchmarkError, match="a request failed"):
             send_for([sender], 0)
@@ -115,6 +116,10 @@ def test_bench_small_measures_every_part_in_both_versions(tmp_path) -> None:
     assert done.returncode == 0, done.stderr
     figures = json.loads(done.stdout.splitlines()[-1])["figures"]
     assert {"calls", "fsync_cpu_us", "kafka_per_s", "pipe_logs_mb_per_s"} <= figures.keys()
+    # A baseline may lack the setting of these rows.
+    no_linger = [figures.pop(row) for row in list(figures) if "no_linger" in row]
+    assert [row["checkout"] > 0 for row in no_linger] == [True] * 4
+    assert {"otlp_paced_cpu_us", "loki_busy_cpu_us"} <= figures.keys()
     assert all(row["ratio"] for row in figures.values())
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from millstream import Admin, NewTopic
+from millstream import Admin, Consumer, NewTopic, TopicPartition
 from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import format_folders
@@ -34,6 +34,11 @@ class Version:
     @property
     def has_kafka_port(self) -> bool:
         return (self.source / "services" / "millstream_server" / "kafka").is_dir()
+
+    @property
+    def has_loki_push(self) -> bool:
+        service = self.source / "protos" / "millstream" / "v1" / "line_service.proto"
+        return service.is_file() and "rpc PushStreams" in service.read_text()
 
     @property
     def python(self) -> list[str]:
@@ -113,3 +118,10 @@ def create_topic(
     if len({partition.leader_id for partition in described.partitions}) < replicas:
         raise BenchmarkError(f"not every broker leads a partition of {topic}")
     return described.topic_id
+
+
+def stored_records(cluster: LocalCluster, topic: str) -> int:
+    """Return the sum of the log end offsets of a topic that ``create_topic`` has created."""
+    with Consumer(bootstrap_servers=cluster.bootstrap_servers) as consumer:
+        partitions = [TopicPartition(topic, number) for number in range(PARTITIONS)]
+        return sum(consumer.end_offsets(partitions).values())

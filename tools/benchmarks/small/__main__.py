@@ -3,19 +3,22 @@
 Variables:
 
 - BASELINE: the git revision to compare with. The default is release 0.2.0.
-- ONLY: the parts to run, such as ``calls,cpu``. The others are ``connections`` and ``pipe``.
+- ONLY: the parts to run, such as ``calls,cpu``. The others are ``connections``, ``logs`` and
+  ``pipe``.
 - REPEAT: the number of runs. The median, the minimum and the maximum are printed.
 - SECONDS: the duration of each run.
 - MEGABYTES: the size of the topics that ``pipe`` reads.
 - FUNCTIONS: ``calls`` lists this many files and functions with the most calls.
 - KAFKA: 1 adds a Kafka broker to ``connections``. This needs Java and Maven.
 - PROGRAMS: a folder in which to keep Kafka for the next run, as for ``make bench NAME=peers``.
+- VICTORIALOGS: the path of the binary of VictoriaLogs, which gets a column in ``logs``.
 
 The runs alternate between the two versions, so that changes in the machine's speed affect both.
 A ratio is the median of this checkout divided by the median of the baseline.
 """
 
 import os
+import shutil
 import signal
 import sys
 import tempfile
@@ -27,12 +30,12 @@ from tests.cluster.request_cost.versions import BenchmarkError, unpack
 from tools.benchmarks.peers.install import NotInstalledError
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.peers.servers.peer import StartError
-from tools.benchmarks.small import calls, connections, cpu, pipe
+from tools.benchmarks.small import calls, connections, cpu, logs, pipe
 from tools.benchmarks.small.comparison import Comparison
 from tools.figures import integer, print_result, progress
 
 _RELEASE = "27fb9a8"
-_PARTS = {"calls": calls, "cpu": cpu, "connections": connections, "pipe": pipe}
+_PARTS = {"calls": calls, "cpu": cpu, "connections": connections, "logs": logs, "pipe": pipe}
 
 
 def _positive(name: str, default: int) -> int:
@@ -48,12 +51,16 @@ def _compare(folder: Path) -> None:
     if unknown := set(chosen) - set(_PARTS):
         raise BenchmarkError(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(_PARTS)}")
     programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
+    victoria_logs = os.environ.get("VICTORIALOGS", "")
+    if victoria_logs and not shutil.which(victoria_logs):
+        raise BenchmarkError(f"VICTORIALOGS: {victoria_logs} is not an executable file")
     comparison = Comparison(
         repeat=_positive("REPEAT", 5),
         seconds=_positive("SECONDS", 2),
         megabytes=_positive("MEGABYTES", 100),
         functions=integer("FUNCTIONS", 0),
         kafka=programs / "kafka" if integer("KAFKA", 0) and "connections" in chosen else None,
+        victoria_logs=victoria_logs,
         baseline=unpack(os.environ.get("BASELINE") or _RELEASE, folder),
     )
     if comparison.kafka:

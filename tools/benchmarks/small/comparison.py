@@ -11,6 +11,7 @@ from tools.benchmarks.report import number, table
 from tools.figures import progress
 
 KAFKA = "Kafka"
+VICTORIA_LOGS = "VictoriaLogs"
 _Side = TypeVar("_Side")
 
 
@@ -26,6 +27,8 @@ class Comparison:
     functions: int
     # The folder of Kafka's programs, or None to leave Kafka out.
     kafka: Path | None
+    # The binary of VictoriaLogs, or an empty string to leave it out.
+    victoria_logs: str
     # Text that is printed below the table.
     notes: list[str] = field(default_factory=list)
     _figures: dict[str, dict[str, list[float]]] = field(default_factory=dict)
@@ -49,20 +52,22 @@ class Comparison:
     def table(self, titles: Mapping[str, str]) -> str:
         """Return the rows that were measured, in the order of their titles."""
         names = [version.name for version in self.versions]
-        peers = [KAFKA] if self.kafka else []
-        columns: dict[str, dict[str, list[float]]] = {
-            name: {} for name in (*names, "ratio", *peers)
-        }
+        columns: dict[str, dict[str, list[float]]] = {name: {} for name in (*names, "ratio")}
         for row, runs in self._figures.items():
             for column, values in runs.items():
-                columns[column][row] = values
+                columns.setdefault(column, {})[row] = values
             if (ratio := self._ratio(row)) is not None:
                 columns["ratio"][row] = [ratio]
         return table(columns, titles)
 
     def results(self) -> dict[str, Any]:
         """Return the medians, the ratio and the single runs of each row, for the result line."""
-        keys = {self.baseline.name: "baseline", CHECKOUT.name: "checkout", KAFKA: "kafka"}
+        keys = {
+            self.baseline.name: "baseline",
+            CHECKOUT.name: "checkout",
+            KAFKA: "kafka",
+            VICTORIA_LOGS: "victorialogs",
+        }
         return {
             row: {
                 **{keys[column]: round(median(values), 3) for column, values in runs.items()},

@@ -11,7 +11,6 @@ from pathlib import Path
 import confluent_kafka
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from millstream import Consumer, TopicPartition
 from millstream_server.local_cluster import LocalCluster
 from tests.cluster.process_status import cpu_seconds
 from tests.cluster.request_cost.versions import (
@@ -19,6 +18,7 @@ from tests.cluster.request_cost.versions import (
     BenchmarkError,
     broker_pids,
     create_topic,
+    stored_records,
 )
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.small.comparison import KAFKA, Comparison
@@ -106,12 +106,7 @@ def _alternate(comparison: Comparison, protocol: str, targets: list[_Target]) ->
 def _millstream(name: str, cluster: LocalCluster, protocol: str) -> _Target:
     topic = protocol
     topic_id = create_topic(cluster, topic)
-
-    def stored() -> int:
-        with Consumer(bootstrap_servers=cluster.bootstrap_servers) as consumer:
-            partitions = [TopicPartition(topic, number) for number in range(PARTITIONS)]
-            return sum(consumer.end_offsets(partitions).values())
-
+    stored = partial(stored_records, cluster, topic)
     (pid,) = broker_pids(cluster)
     if protocol == "grpc":
         return _Target(name, pid, partial(GrpcSender, cluster.bootstrap_servers, topic_id), stored)

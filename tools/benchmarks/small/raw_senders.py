@@ -1,14 +1,18 @@
-"""Connections that send the same encoded produce request again and again.
+"""Connections that send small requests again and again.
 
 They use plain sockets, because generating the load must cost much less CPU than serving it.
 """
 
+import re
 import select
 import socket
 import struct
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from itertools import cycle, islice
+from random import Random
 
 from millstream.record import build_batch, encode_records
 from millstream.transport import frames
@@ -26,6 +30,7 @@ _STREAM = 1
 # A gRPC message begins with a flag for compression and its length.
 _PREFIX = struct.Struct(">BI")
 _HEAD = struct.Struct(">xHBB4x")
+_CONTENT_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 _HEADERS = [
     (b":method", b"POST"),
     (b":scheme", b"http"),
@@ -37,7 +42,8 @@ _HEADERS = [
 
 
 class Sender(ABC):
-    """A connection whose ``request`` holds one record, with acks=all and without idempotence."""
+    """A connection, and its next ``request``. A produce request holds one record, with acks=all and
+    without idempotence."""
 
     def __init__(self, address: str, request: bytes) -> None:
         host, _, port = address.rpartition(":")
@@ -129,30 +135,101 @@ class GrpcSender(Sender):
             raise BenchmarkError(f"the broker closed a Produce stream: {payload!r}")
 
 
+class HttpSender(Sender):
+    """Posts one body after another over HTTP/1.1."""
+
+    def __init__(self, address: str, path: str, content_type: str, bodies: Iterator[bytes]) -> None:
+        head = (
+            f"POST {path} HTTP/1.1\r\nHost: {address}\r\nContent-Type: {content_type}\r\n".encode()
+        )
+        self._requests = (
+            b"%bContent-Length: %d\r\n\r\n%b" % (head, len(body), body) for body in bodies
+        )
+        super().__init__(address, next(self._requests))
+
+    def receive(self, data: bytes) -> bool:
+        self._unread += data
+        head, separator, body = self._unread.partition(b"\r\n\r\n")
+        length = _CONTENT_LENGTH.search(head)
+        if not separator or (length and len(body) < int(length[1])):
+            return False
+        # The body of a successful export reports rejected lines.
+        if body or not head.startswith(b"HTTP/1.1 2"):
+            raise BenchmarkError(f"a request failed: {self._unread!r}")
+        self._unread = b""
+        self.request = next(self._requests)
+        return True
+
+
 def send_for(senders: Sequence[Sender], seconds: float) -> int:
     """Keep one request in flight on each connection, then wait for the last responses. Return the
     number of requests, all of which succeeded. Raises BenchmarkError."""
-    by_descriptor = {sender.socket.fileno(): sender for sender in senders}
     end_s = time.perf_counter() + seconds
-    succeeded, in_flight = 0, len(senders)
-    with select.epoll() as poller:
+    with closing(_Requests(senders)) as requests:
         for sender in senders:
-            poller.register(sender.socket, select.EPOLLIN)
-            sender.socket.sendall(sender.request)
-        while in_flight:
-            ready = poller.poll(_TIMEOUT_S)
-            if not ready:
-                raise BenchmarkError(f"{in_flight} requests had no response in {_TIMEOUT_S} s")
-            sending = time.perf_counter() < end_s
-            for descriptor, _ in ready:
-                sender = by_descriptor[descriptor]
-                data = sender.socket.recv(_READ_BYTES)
-                if not data:
-                    raise BenchmarkError("the broker closed a connection")
-                if sender.receive(data):
-                    succeeded += 1
-                    if sending:
-                        sender.socket.sendall(sender.request)
-                    else:
-                        in_flight -= 1
-    return succeeded
+            requests.send(sender)
+        while requests.in_flight:
+            answered = requests.receive()
+            if time.perf_counter() < end_s:
+                for sender in answered:
+                    requests.send(sender)
+        return requests.sent_count
+
+
+def send_paced(senders: Sequence[Sender], seconds: float, per_s: int) -> int:
+    """Like ``send_for``, but the connections take turns and send at random times,
+    as independent programs do. Every call uses the same times."""
+    random = Random(1)
+    due_s = time.perf_counter()
+    with closing(_Requests(senders)) as requests:
+        for sender in islice(cycle(senders), round(seconds * per_s)):
+            due_s += random.expovariate(per_s)
+            while (left_s := due_s - time.perf_counter()) > 0:
+                requests.receive_within(left_s)
+            while sender in requests.in_flight:
+                requests.receive()
+            requests.send(sender)
+        while requests.in_flight:
+            requests.receive()
+        return requests.sent_count
+
+
+class _Requests:
+    """The requests of one run. Its methods raise BenchmarkError."""
+
+    def __init__(self, senders: Sequence[Sender]) -> None:
+        self.in_flight: set[Sender] = set()
+        self.sent_count = 0
+        self._by_descriptor = {sender.socket.fileno(): sender for sender in senders}
+        self._poller = select.epoll()
+        for sender in senders:
+            self._poller.register(sender.socket, select.EPOLLIN)
+
+    def close(self) -> None:
+        self._poller.close()
+
+    def send(self, sender: Sender) -> None:
+        sender.socket.sendall(sender.request)
+        self.in_flight.add(sender)
+        self.sent_count += 1
+
+    def receive(self) -> list[Sender]:
+        """Wait for at least one response, and return the senders that have got theirs."""
+        end_s = time.perf_counter() + _TIMEOUT_S
+        while (left_s := end_s - time.perf_counter()) > 0:
+            if answered := self.receive_within(left_s):
+                return answered
+        raise BenchmarkError(f"{len(self.in_flight)} requests had no response in {_TIMEOUT_S} s")
+
+    def receive_within(self, timeout_s: float) -> list[Sender]:
+        """Read once from the connections that have data, and return those with a whole response."""
+        answered = []
+        for descriptor, _ in self._poller.poll(timeout_s):
+            sender = self._by_descriptor[descriptor]
+            data = sender.socket.recv(_READ_BYTES)
+            if not data:
+                raise BenchmarkError("the server closed a connection")
+            if sender.receive(data):
+                self.in_flight.remove(sender)
+                answered.append(sender)
+        return answered
