@@ -72,6 +72,7 @@ A wrapper or a message may hold any format. Beyond {LAYERS_MAX} nested formats, 
 
 A time may be in the notation of any example, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970. Among ambiguous dates,
 `01/02/2026` is in January, `01.02.2026` is in February, and `26/01/02` starts with the year. A date without a year is the most recent such date.
+A number must lie between 2001 and 2128, and any other time within the [limits](limits.md#records-and-requests).
 
 `CST` and `IST` mean the sender's configured zone if it has that name. Otherwise the arrival time, or a file's modification time, decides between their meanings. The
 defaults are US Central and India.

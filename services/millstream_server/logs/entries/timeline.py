@@ -16,13 +16,13 @@ from millstream_server.logs.entries.time_columns import UNDECIDED, inner_times_m
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
 from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.formats.times import TIME_END_NS
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 
 _NS_PER_MS = 1_000_000
 _MINUTE_MS = 60_000
 _DAY_MS = 86_400_000
-# The year 2200. A later time is a misread number.
-_TIMES_MS = range(1, 7_258_118_400_000)
+_TIMES_MS = range(1, TIME_END_NS // _NS_PER_MS)
 # An entry without a time gets that of the previous entry, if both arrived within this period.
 _INHERITANCE_MS = 2000
 # Concurrent writers disorder lines by less than this, and the end of DST by more.

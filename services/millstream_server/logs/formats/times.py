@@ -13,6 +13,12 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from millstream_server.logs.formats.text import with_plain_spaces
 
 SECOND_NS = 1_000_000_000
+#: No way of sending logs gives a line this time (in April 2262) or a later one. It is a misread or
+#: negative number, and Loki's API, which has signed 64-bit times, could not select the line.
+TIME_END_NS = 2**63
+#: The plausible values of a protocol's field for nanoseconds. A current time in a larger unit falls
+#: in early 1970, where retention would delete the line.
+SENT_TIMES_NS = range(10**16, TIME_END_NS)
 _DAY_NS = 86_400 * SECOND_NS
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 _MONTH = f"(?:{'|'.join(_MONTHS)})"

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
+from millstream_server.logs.formats.times import SENT_TIMES_NS
 from millstream_server.logs.ingestion.loki.headers import Pairs
 from millstream_server.logs.ingestion.loki.otlp_entries import (
     SharedPairs,
@@ -24,7 +25,6 @@ from millstream_server.logs.ingestion.loki.otlp_entries import (
 )
 from millstream_server.logs.ingestion.loki.push import (
     PAIRS_MAX,
-    TIMES_NS,
     EntryColumns,
     LokiPush,
     with_overflow,
@@ -143,14 +143,14 @@ def _times_ns(push: LokiPush, records: RecordColumns, now_ns: int) -> list[int]:
     """Return each record's time, or else its observed time, or else the current time."""
     count = len(records.bodies)
     times_ns = list(records.time_unix_nano or repeat(0, count))
-    if min(times_ns) in TIMES_NS and max(times_ns) in TIMES_NS:
+    if min(times_ns) in SENT_TIMES_NS and max(times_ns) in SENT_TIMES_NS:
         return times_ns
     for index, observed_ns in enumerate(records.observed_time_unix_nano or repeat(0, count)):
-        if times_ns[index] in TIMES_NS:
+        if times_ns[index] in SENT_TIMES_NS:
             continue
-        if times_ns[index] or (observed_ns and observed_ns not in TIMES_NS):
+        if times_ns[index] or (observed_ns and observed_ns not in SENT_TIMES_NS):
             push.warnings.add(_UNIT_WARNING)
-        if observed_ns in TIMES_NS:
+        if observed_ns in SENT_TIMES_NS:
             times_ns[index] = observed_ns
         else:
             # Distinct times keep the order of the lines, and let Grafana page through them.

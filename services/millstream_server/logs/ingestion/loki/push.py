@@ -8,6 +8,7 @@ from operator import itemgetter
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.formats.times import SENT_TIMES_NS
 from millstream_server.logs.ingestion.loki.headers import Pairs
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
 
@@ -21,8 +22,6 @@ OVERFLOW = "_overflow"
 _PART_BYTES = 150
 # Every record repeats its labels, so a small push could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 256 * 1024 * 1024
-#: A current time in a larger unit falls in early 1970, where retention would delete the line.
-TIMES_NS = range(10**16, 2**63)
 # The event loop decodes a push with at most this many parts, which takes a few milliseconds. A part
 # that is not decoded in bulk counts as several.
 _ON_LOOP_PARTS_MAX = 4096
@@ -201,7 +200,7 @@ def too_large(limit: str) -> ServiceError:
 
 def checked_time(time_ns: int) -> int:
     """Return the time of an entry. Raises ValueError if it is implausible."""
-    if time_ns not in TIMES_NS:
+    if time_ns not in SENT_TIMES_NS:
         digits = len(str(abs(time_ns)))
         raise ValueError(f"a time of {digits} digits is out of range: send nanoseconds since 1970")
     return time_ns
@@ -210,7 +209,7 @@ def checked_time(time_ns: int) -> int:
 def need_no_correction(times_ns: Sequence[int], metadata: Sequence[Pairs]) -> bool:
     """Return True if ``checked_time`` accepts every time, and ``LokiPush.pairs`` would change no
     entry's metadata. There must be at least one entry."""
-    if min(times_ns) < TIMES_NS.start or max(times_ns) >= TIMES_NS.stop:
+    if min(times_ns) < SENT_TIMES_NS.start or max(times_ns) >= SENT_TIMES_NS.stop:
         return False
     if not any(metadata):
         return True
