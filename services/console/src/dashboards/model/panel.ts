@@ -6,6 +6,7 @@ import {
   DashboardPanelSchema,
   DashboardPanelKind as Kind,
 } from "@millstream/v1/dashboard_service_pb";
+import { statisticLabel } from "../../logs/chart/statistics";
 import { DEFAULT_COLUMNS } from "../../logs/model/columns";
 import { ROUTE } from "../../logs/model/line";
 import { ageMs, type Spec } from "../../logs/model/spec";
@@ -78,7 +79,7 @@ function suggestedTitle(panel: DashboardPanel) {
   const all = problems ? "Problems" : "Patterns";
   const patterns = onlyNew ? `New ${all.toLowerCase()}` : all;
   const lines = kind === Kind.LINES ? "Newest lines" : "Lines";
-  const subject = kind === Kind.PATTERNS ? patterns : statistic || lines;
+  const subject = kind === Kind.PATTERNS ? patterns : statisticLabel(statistic) || lines;
   const ungrouped = kind === Kind.GRAPH ? " over time" : "";
   const groups = groupBy.length ? ` by ${groupBy.join(", ")}` : ungrouped;
   const scope = query || topics.filter((entry) => entry !== "*").join(", ");

@@ -5,7 +5,7 @@ import { type CSSProperties, useMemo } from "react";
 import { GroupChart } from "../../logs/chart/group_chart";
 import { GroupTable } from "../../logs/chart/group_table";
 import { type GroupSeries, graphOf } from "../../logs/chart/series";
-import { figureWriter } from "../../logs/chart/statistics";
+import { countsRequests, figureWriter } from "../../logs/chart/statistics";
 import type { Axis } from "../../logs/model/buckets";
 import { columnWidth, DEFAULT_COLUMNS, shownColumns } from "../../logs/model/columns";
 import type { Line } from "../../logs/model/line";
@@ -89,7 +89,10 @@ export function Figure(props: Search & { group?: SearchCount; isIncomplete: bool
   else if (isIncomplete) text = group ? `≥ ${text}` : "Unknown";
   return (
     <a className="panel-number" href={logsHref(spec)}>
-      <b>{text}</b> <small>{escaped(view.statistic) || "lines"}</small>
+      <b>{text}</b>{" "}
+      <small>
+        {countsRequests(view.statistic) ? "requests" : escaped(view.statistic) || "lines"}
+      </small>
     </a>
   );
 }

@@ -9,7 +9,7 @@ import type { Axis } from "../model/buckets";
 import { periodParams, type Spec, zoomParams } from "../model/spec";
 import { changeSearch } from "../navigation";
 import type { Graph } from "./series";
-import { isCount } from "./statistics";
+import { isCount, statisticLabel } from "./statistics";
 
 interface Props {
   graph: Graph;
@@ -23,7 +23,7 @@ interface Props {
 }
 
 export function chartTitle(statistic: string, axis: Axis): string {
-  return `${escaped(statistic) || "Lines"} per ${duration(axis.intervalMs)}`;
+  return `${escaped(statisticLabel(statistic)) || "Lines"} per ${duration(axis.intervalMs)}`;
 }
 
 export function GroupChart({ graph, axis, pinned, statistic, height, hrefOf }: Props) {

@@ -9,7 +9,7 @@ import { type Column, Table } from "../../ui/table";
 import type { View } from "../model/view";
 import { routeExample } from "../trace/model";
 import { figureOf, valueName } from "./series";
-import { digitsOf, figureWriter } from "./statistics";
+import { digitsOf, figureWriter, statisticLabel } from "./statistics";
 
 interface Props {
   groups: readonly SearchCount[];
@@ -48,7 +48,7 @@ export function GroupTable({ groups, name, hrefOf, actions = [], view }: Props) 
   if (statistic) {
     const write = figureWriter(groups, statistic);
     columns.push({
-      title: escaped(statistic),
+      title: escaped(statisticLabel(statistic)),
       numeric: true,
       sortKey: (group) => digitsOf(group.statistics[0]),
       cell: (group) => <b>{write(group)}</b>,

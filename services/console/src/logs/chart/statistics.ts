@@ -34,6 +34,11 @@ export function countsRequests(text: string): boolean {
   return parseStatistic(text).name === "occurrences";
 }
 
+/** Returns the name of a statistic as a label shows it. It is empty for a count of lines. */
+export function statisticLabel(text: string): string {
+  return countsRequests(text) ? "Requests" : text;
+}
+
 /** True for a count of lines or of requests, which a graph shows as bars. */
 export function isCount(text: string): boolean {
   return !text || countsRequests(text);
