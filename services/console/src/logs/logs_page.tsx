@@ -1,6 +1,6 @@
 /** The page that searches logs. Its whole state is in the URL. */
 
-import { useEffect, useMemo, useState } from "react";
+import { memo, useEffect, useMemo, useState } from "react";
 import { ExtractDialog } from "../parsers/extract_dialog";
 import { hrefWith, navigate, setParams, useRoute } from "../route";
 import { useTitle } from "../ui/layout";
@@ -23,9 +23,9 @@ import { traceIdIn } from "./trace/model";
 import { TraceDialog } from "./trace/trace_dialog";
 
 /** An address without parameters starts a search. Any other names all topics by naming none. */
-export function LogsPage() {
+export const LogsPage = memo(function LogsPage() {
   return useRoute().params.size ? <Search /> : <Start />;
-}
+});
 
 function Start() {
   const topics = useStartingTopics();

@@ -1,5 +1,5 @@
 import type { LucideIcon } from "lucide-react";
-import type { ComponentProps } from "react";
+import { type ComponentProps, useMemo } from "react";
 
 interface Props extends ComponentProps<"button"> {
   icon?: LucideIcon;
@@ -16,6 +16,8 @@ export function Button({
   children,
   ...rest
 }: Props) {
+  // React skips an unchanged element, and a page has hundreds of icons.
+  const icon = useMemo(() => Icon && <Icon aria-hidden />, [Icon]);
   return (
     <button
       type="button"
@@ -24,7 +26,7 @@ export function Button({
       title={label}
       {...rest}
     >
-      {Icon && <Icon aria-hidden />}
+      {icon}
       {children}
     </button>
   );

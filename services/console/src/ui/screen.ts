@@ -1,6 +1,6 @@
 /** The width of the window, for the layouts that a style sheet cannot switch alone. */
 
-import { useSyncExternalStore } from "react";
+import { useMemo, useSyncExternalStore } from "react";
 
 /** The style sheets use the same limit. */
 export const PHONE_WIDTH = 760;
@@ -11,7 +11,8 @@ function onResize(listener: () => void): () => void {
 }
 
 export function useIsNarrow(widthMax: number): boolean {
-  return useSyncExternalStore(onResize, () => matchMedia(`(max-width: ${widthMax}px)`).matches);
+  const query = useMemo(() => matchMedia(`(max-width: ${widthMax}px)`), [widthMax]);
+  return useSyncExternalStore(onResize, () => query.matches);
 }
 
 function onVisibilityChange(listener: () => void): () => void {

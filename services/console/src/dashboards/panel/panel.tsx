@@ -4,12 +4,15 @@ import {
   type DashboardPanel,
   DashboardPanelKind as Kind,
 } from "@millstream/v1/dashboard_service_pb";
+import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { Search } from "lucide-react";
 import { type ReactNode, useEffect, useId } from "react";
 import { narrowed } from "../../logs/model/query";
 import { ScanProgress } from "../../logs/results/scan_states";
 import { href } from "../../route";
+import type { Store } from "../../store";
 import { escaped } from "../../text/escapes";
+import { usePacedStore } from "../../ui/pace";
 import { formParams } from "../model/panel";
 import type { Round, Scope } from "../use_round";
 import { FiringAlerts } from "./firing_alerts";
@@ -55,12 +58,16 @@ function SearchPanel({ name, ...props }: Props & { name: string }) {
   const to = logsHref(found?.spec ?? spec, form);
   return (
     <Frame {...props} link={{ to, label: `Open ${escaped(panel.title)} as a search` }}>
-      {!result && <ScanProgress progress={progress} />}
+      {!result && <Progress store={progress} />}
       <div className="view">
         <SearchResult panel={panel} result={result} name={name} />
       </div>
     </Frame>
   );
+}
+
+function Progress({ store }: { store: Store<SearchProgress | undefined> }) {
+  return <ScanProgress progress={usePacedStore(store)} />;
 }
 
 function Frame(props: Props & { link: { to: string; label: string }; children: ReactNode }) {

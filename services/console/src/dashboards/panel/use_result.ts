@@ -20,6 +20,7 @@ import type { Spec } from "../../logs/model/spec";
 import { listsPatterns, type View } from "../../logs/model/view";
 import { recentPeriod } from "../../logs/patterns/use_patterns";
 import { linesOf, retrying } from "../../logs/search/responses";
+import { Store } from "../../store";
 import { iso } from "../../text/times";
 import { viewOfPanel } from "../model/panel";
 import { requestFilter, SOURCE_FIELDS } from "../model/routes";
@@ -185,13 +186,15 @@ async function load(
   }
 }
 
-/** Returns the result of the latest round that the panel has finished, and its latest progress. */
+/** Returns the result of the latest round that the panel has finished, and a store with its
+ * progress. */
 export function useResult(panel: DashboardPanel, round?: Round) {
-  const [progress, setProgress] = useState<SearchProgress>();
+  const [progress] = useState(() => new Store<SearchProgress | undefined>(undefined));
+  const onProgress: OnProgress = (latest) => progress.set(latest);
   const { data: result } = useQuery({
     queryKey: [PANEL_KEY, { ...panel, title: "" }, round],
     queryFn: round
-      ? ({ signal }) => slots.run(signal, () => load(panel, round, signal, setProgress))
+      ? ({ signal }) => slots.run(signal, () => load(panel, round, signal, onProgress))
       : skipToken,
     placeholderData: keepPreviousData,
     structuralSharing: false,

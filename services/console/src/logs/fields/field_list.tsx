@@ -1,7 +1,7 @@
 /** The fields of all hits, for the sidebar. */
 
 import { Search } from "lucide-react";
-import { useCallback, useRef, useState } from "react";
+import { useCallback, useMemo, useRef, useState } from "react";
 import { setParams, useRoute } from "../../route";
 import { count, counted } from "../../text/numbers";
 import { Button } from "../../ui/button";
@@ -40,7 +40,8 @@ export function FieldList({ scan, search, view, onLeave }: Props) {
   const previous = useRef(scan.list);
   if (scan.list || isEmpty || isStopped) previous.current = scan.list;
   const list = previous.current;
-  const found = ranked(list?.fields ?? []).filter(({ name }) =>
+  const fields = useMemo(() => ranked(list?.fields ?? []), [list]);
+  const found = fields.filter(({ name }) =>
     name.toLowerCase().includes(typed.trim().toLowerCase()),
   );
   const isOutdated =

@@ -3,7 +3,8 @@
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { useEffect, useMemo, useRef } from "react";
 import { type Failure, failureOf } from "../../api/failure";
-import { Store, useStore } from "../../store";
+import { Store } from "../../store";
+import { usePacedStore } from "../../ui/pace";
 import { retrying } from "./responses";
 
 const KEPT_SCANS_MAX = 12;
@@ -58,6 +59,8 @@ export class Scan<T extends Response> {
   }
 }
 
+const urgentOfScan = ({ activity, failure }: ScanState<unknown>) => [activity, failure];
+
 export interface RunningScan extends ScanState<unknown> {
   stop: () => void;
   repeat: () => void;
@@ -87,7 +90,7 @@ export function useScan<T extends Response>(
     return () => scan.stop("waiting");
   }, [scan, wanted]);
   return {
-    ...useStore(scan.state),
+    ...usePacedStore(scan.state, urgentOfScan),
     stop: () => scan.stop("stopped"),
     repeat: () => void scan.run(call),
     replace: (other: Call<T>) => void scan.run(other),

@@ -2,14 +2,22 @@
 
 import { useEffect, useMemo, useRef, useState } from "react";
 import { search } from "../../api/clients";
-import { useStore } from "../../store";
 import { iso } from "../../text/times";
+import { usePacedStore } from "../../ui/pace";
 import { useIsVisible } from "../../ui/screen";
 import { findsOnlyErrors, type ShownSpans } from "../model/spans";
 import { brokerNowMs, type Spec } from "../model/spec";
-import { Counter } from "./counter";
-import { Feed } from "./feed";
+import { Counter, type CounterState } from "./counter";
+import { Feed, type FeedState } from "./feed";
 import { findOldest } from "./reading";
+
+const urgentOfFeed = (hits: FeedState) => [hits.activity, hits.lines, !hits.progress, hits.failure];
+const urgentOfCounter = (counts: CounterState) => [
+  counts.activity,
+  counts.picture,
+  !counts.provisional,
+  counts.failure,
+];
 
 export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) {
   // Without TLS, a browser opens only six connections to a broker for all of its tabs together.
@@ -37,7 +45,7 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
   }, [feed, counter]);
   useEffect(() => (isLive ? () => feed.stop() : undefined), [feed, isLive]);
 
-  const hits = useStore(feed.state);
+  const hits = usePacedStore(feed.state, urgentOfFeed);
   const repeat = () => setRepeats(repeats + 1);
   const period = counter.period(hits.progress);
 
@@ -71,7 +79,7 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
     pinned,
     spans: shownSpans(),
     hits,
-    counts: useStore(counter.state),
+    counts: usePacedStore(counter.state, urgentOfCounter),
     period,
     // A tail that has failed must start again.
     loadMore: isLive && hits.activity === "stopped" ? repeat : () => void feed.loadMore(),
