@@ -85,9 +85,22 @@ def test_lines_from_the_future_do_not_hide_the_newest(page, send):
     expect(messages(page)).to_have_text(numbered(2, 9, 9, 9, 9, 9, 1))
     visit(page, "logs", topics="clocks")
     expect(messages(page)).to_have_text(numbered(9, 9, 9, 9, 9, 2, 1))
-    expect(heading(page, "452 hits")).to_be_visible()
+    expect(heading(page, "2 hits")).to_be_visible()
+    expect(page.locator(".fields-scope")).to_contain_text("in 2 lines")
+    expect(page.get_by_text("the counts leave them all out")).to_be_visible()
     link(page, "Show all future lines").click()
     expect(heading(page, "450 hits")).to_be_visible()
+
+
+@pytest.mark.parametrize(("ahead_s", "count"), [(50, 250), (86_400, 5)], ids=["fast", "few"])
+def test_lines_of_a_fast_clock_and_a_few_future_lines_are_counted(page, send, ahead_s, count):
+    topic = f"ahead-{ahead_s}"
+    send(topic, ["line 1"] * 250)
+    send(topic, ["line 9"] * count, int(time.time() + ahead_s) * 1000)
+    visit(page, "logs", topics=topic)
+    expect(heading(page, f"{250 + count} hits")).to_be_visible()
+    expect(page.locator(".fields-scope")).to_contain_text(f"in {250 + count} lines")
+    expect(link(page, "Show all future lines")).to_have_count(0)
 
 
 def test_colour_codes_and_wrappers_are_not_shown(page, send):

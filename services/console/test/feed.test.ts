@@ -4,6 +4,7 @@ import { SearchResponseSchema } from "@millstream/v1/search_service_pb";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Counter } from "../src/logs/search/counter";
 import { Feed, LIVE_LINES_MAX, PAGE_LINES } from "../src/logs/search/feed";
+import { FUTURE_LINES_MAX } from "../src/logs/search/future";
 import type { Request, Search } from "../src/logs/search/responses";
 import { utf8 } from "./records";
 
@@ -103,4 +104,22 @@ test("each provisional histogram replaces the last, and none adds to the result"
   await feed.start(false);
   await vi.advanceTimersByTimeAsync(10);
   expect(counter.state.get()).toMatchObject({ provisional: { total: 5 }, picture: { total: 7 } });
+});
+
+test("after too many future lines, the search and its count read only up to the present", async () => {
+  const hour = { ...SPEC, since: "1h" };
+  const unfinished = { sinceMs: 0n, partitionsTotal: 1 };
+  const future = [...Array(FUTURE_LINES_MAX + 2).keys()].map((index) => 9e9 - index);
+  const { call, requests } = broker(
+    [response(future, 1, unfinished), new Error("the remaining future lines were read")],
+    [response([9, 8], 2, { ...unfinished, partitionsDone: 1 })],
+  );
+  const feed = new Feed(call, hour);
+  new Counter(call, async () => undefined, hour, feed);
+  await feed.start(false);
+  await vi.advanceTimersByTimeAsync(10);
+  expect(offsetsOf(feed)).toEqual([...future.slice(0, FUTURE_LINES_MAX), 9, 8]);
+  expect(feed.state.get()).toMatchObject({ activity: "idle", skipped: { toMs: 9e9 + 1 } });
+  const present = "1970-01-01T01:01:00.000Z";
+  expect(requests.map(({ until }) => until)).toEqual(["", present, present]);
 });

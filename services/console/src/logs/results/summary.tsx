@@ -151,7 +151,7 @@ export function Problems({ spec, search }: Pick<Props, "spec" | "search">) {
       {hits.skipped && (
         <Notice tone="warning">
           Some lines are dated in the future, so check their sender's clock and time zone. Only{" "}
-          {FUTURE_LINES_MAX} of them are listed.{" "}
+          {FUTURE_LINES_MAX} of them are listed, and the counts leave them all out.{" "}
           <a href={hrefWith(periodParams(hits.skipped.fromMs, hits.skipped.toMs))}>
             Show all future lines
           </a>

@@ -94,10 +94,11 @@ export class Counter {
       this.#buckets = buckets;
       this.#countedUntilMs = toMs;
       for (const early of this.#early.splice(0)) this.#addLive(early);
+      const endMs = activity === "live" ? toMs : skipped?.fromMs;
       const request = {
         ...this.#spec,
         since: fromMs === undefined ? "" : new Date(fromMs).toISOString(),
-        until: activity === "live" ? new Date(toMs).toISOString() : this.#spec.until,
+        until: endMs === undefined ? this.#spec.until : new Date(endMs).toISOString(),
         provisional: true,
         skipDiagnosis: true,
         count: {

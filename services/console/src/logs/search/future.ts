@@ -1,4 +1,9 @@
-/** Keeps the lines of a sender whose clock is ahead from displacing the newest lines. */
+/**
+ * Keeps the lines of a sender whose clock is ahead from displacing the newest lines.
+ *
+ * A search without an end includes such lines, and one wrong year can put some into every file of
+ * the archive. Once the page has reported them, its other scans therefore end at the present.
+ */
 
 import type { SearchHit, SearchResponse } from "@millstream/v1/search_service_pb";
 import { brokerNowMs, type Spec } from "../model/spec";
@@ -19,8 +24,8 @@ export class FutureLines {
     this.#spec = spec;
   }
 
-  /** Yields the responses for a page. If future lines fill the first, a second search gets the
-   * present. */
+  /** Yields the responses for a page. If the first begins with too many future lines, a second
+   * search gets the present. */
   async *page(
     request: Request,
     run: (request: Request) => AsyncIterable<SearchResponse>,
@@ -41,10 +46,13 @@ export class FutureLines {
         if (kept.length < hits.length) this.skippedFromMs = fromMs;
         if (hits.length) endsInFuture = hits.every(isFuture);
         yield { ...response, hits: kept };
-        if (!endsInFuture || !progress?.limitReached) continue;
+        // A tail must keep its call. Any other search need not read the remaining future lines.
+        const mayCancel = !request.follow && this.skippedFromMs !== undefined;
+        if (!endsInFuture || !(mayCancel || progress?.limitReached)) continue;
         isReplaced = true;
         const since = sinceMs === undefined ? "" : new Date(Number(sinceMs)).toISOString();
         yield* run({ ...request, follow: false, since, until: new Date(fromMs).toISOString() });
+        if (mayCancel) return;
       }
     }
   }

@@ -29,9 +29,9 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
   const id = JSON.stringify([spec, oldestFirst, repeats, starts.count]);
 
   // biome-ignore lint/correctness/useExhaustiveDependencies: the id includes the spec.
-  const { feed, counter } = useMemo(() => {
+  const { feed, counter, startMs } = useMemo(() => {
     const feed = new Feed(search, spec, !oldestFirst);
-    return { feed, counter: new Counter(search, findOldest, spec, feed) };
+    return { feed, counter: new Counter(search, findOldest, spec, feed), startMs: Date.now() };
   }, [id]);
 
   const startsLive = useRef(isLive);
@@ -63,13 +63,15 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
   }
 
   /** Returns the search with a fixed time range, so that later scans describe the same lines. The
-   * end stays open if there may be hits after it, as in a tail or from a wrong clock. */
+   * end stays open if there may be hits after it, as in a tail. If future lines were skipped, it
+   * moves with the present instead. */
   function pinned(): Spec {
     const since = period.fromMs === undefined ? "" : iso(period.fromMs);
     if (spec.until) return { ...spec, since, until: iso(period.toMs) };
+    if (hits.skipped)
+      return { ...spec, since, until: iso(hits.skipped.fromMs + Date.now() - startMs) };
     const nowMs = brokerNowMs(spec, hits.progress);
-    if (nowMs === undefined || isLive || hits.skipped || (oldestFirst && hits.hasMore))
-      return { ...spec, since };
+    if (nowMs === undefined || isLive || (oldestFirst && hits.hasMore)) return { ...spec, since };
     const endMs = hits.lines.reduce((ms, line) => Math.max(ms, line.timestampMs + 1), nowMs);
     return { ...spec, since, until: iso(endMs) };
   }
