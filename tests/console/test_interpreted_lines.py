@@ -119,6 +119,7 @@ def test_every_example_of_the_syntax_dialog_finds_a_line(page, cluster, send):
         "status": 502,
         "exception": "OSError",
         "paid_at": "2026-01-31T11:30:00-01:00",
+        "items": [{"sku": "tea", "size": "S"}],
     }
     send("examples", [line, {"service": "mail", "user": "ann", "message": "Order 7 failed"}])
     visit(page, "logs", topics="examples")
