@@ -6,7 +6,7 @@ import {
 } from "@millstream/v1/dashboard_service_pb";
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { Search } from "lucide-react";
-import { type ReactNode, useEffect, useId } from "react";
+import { memo, type ReactNode, useEffect, useId } from "react";
 import { narrowed } from "../../logs/model/query";
 import { ScanProgress } from "../../logs/results/scan_states";
 import { href } from "../../route";
@@ -32,7 +32,8 @@ interface Props {
   controls: ReactNode;
 }
 
-export function Panel(props: Props) {
+/** The results of the other panels do not render it again. */
+export const Panel = memo(function Panel(props: Props) {
   const name = `panel${props.index + 1}`;
   if (props.panel.kind !== Kind.ALERTS) return <SearchPanel {...props} name={name} />;
   return (
@@ -40,7 +41,7 @@ export function Panel(props: Props) {
       <FiringAlerts name={name} />
     </Frame>
   );
-}
+});
 
 function SearchPanel({ name, ...props }: Props & { name: string }) {
   const { panel, scope, round, onResult } = props;
