@@ -4,6 +4,7 @@ budget, so a handler needs no code of its own to wait while the server is behind
 import asyncio
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextvars import Context, ContextVar, copy_context
+from functools import partial
 from typing import Any, TypeVar
 
 from millstream.transport.tracebacks import release_traceback, without_tracebacks
@@ -18,12 +19,15 @@ def start_client_task(
     share: Share,
     work: Coroutine[Any, Any, _Result],
     loop: asyncio.AbstractEventLoop | None = None,
+    expected_s: float = 0.0,
 ) -> asyncio.Task[_Result]:
-    """Run a new request of a client as a task. Passing the running loop saves a system call."""
+    """Run a new request of a client as a task. Passing the running loop saves a system call.
+    ``Share.queue`` explains ``expected_s``."""
     context = copy_context()
     context.run(_share.set, share)
     loop = loop or asyncio.get_running_loop()
-    return loop.create_task(_MeteredCoroutine(share, work, new=True), context=context)
+    metered = _MeteredCoroutine(share, work, new=True, expected_s=expected_s)
+    return loop.create_task(metered, context=context)
 
 
 def current_share() -> Share | None:
@@ -58,10 +62,11 @@ def time_is_up() -> bool:
     return share is not None and share.budget.time_is_up()
 
 
-async def yield_time_slice(*, new: bool = False) -> None:
-    """Let other work run before the calling task continues. For ``new``, see ``Share.queue``."""
+async def yield_time_slice(*, new: bool = False, expected_s: float = 0.0) -> None:
+    """Let other work run before the calling task continues. ``Share.queue`` explains the
+    arguments."""
     share = _share.get()
-    await (asyncio.sleep(0) if share is None else _Turn(share, new=new))
+    await (asyncio.sleep(0) if share is None else _Turn(share, new=new, expected_s=expected_s))
 
 
 class _Turn:
@@ -72,12 +77,20 @@ class _Turn:
     could neither measure the step nor stop when the budget is used up.
     """
 
-    __slots__ = ("_asyncio_future_blocking", "_callback", "_context", "_new", "_share")
+    __slots__ = (
+        "_asyncio_future_blocking",
+        "_callback",
+        "_context",
+        "_expected_s",
+        "_new",
+        "_share",
+    )
 
-    def __init__(self, share: Share, *, new: bool) -> None:
+    def __init__(self, share: Share, *, new: bool, expected_s: float = 0.0) -> None:
         self._asyncio_future_blocking = True
         self._share = share
         self._new = new
+        self._expected_s = expected_s
 
     def __await__(self) -> Generator["_Turn", None, None]:
         yield self
@@ -87,7 +100,12 @@ class _Turn:
 
     def add_done_callback(self, callback: Callable[["_Turn"], object], *, context: Context) -> None:
         self._callback, self._context = callback, context
-        self._share.queue(self._resume, new=self._new)
+        if self._expected_s:
+            # The expected time counts only for an idle client, so its current turn must end first.
+            queue = partial(self._share.queue, new=self._new, expected_s=self._expected_s)
+            self.get_loop().call_soon(queue, self._resume)
+        else:
+            self._share.queue(self._resume, new=self._new)
 
     def _resume(self) -> None:
         self._context.run(self._callback, self)
@@ -107,9 +125,17 @@ class _MeteredCoroutine(Coroutine[Any, Any, _Result]):
     A task that is cancelled, usually because its client has disconnected, keeps no traceback.
     """
 
-    __slots__ = ("_has_turn", "_new", "_share", "_work")
+    __slots__ = ("_expected_s", "_has_turn", "_new", "_share", "_work")
 
-    def __init__(self, share: Share, work: Coroutine[Any, Any, _Result], *, new: bool) -> None:
+    def __init__(
+        self,
+        share: Share,
+        work: Coroutine[Any, Any, _Result],
+        *,
+        new: bool,
+        expected_s: float = 0.0,
+    ) -> None:
+        self._expected_s = expected_s
         self._share = share
         self._work = work
         self._new = new
@@ -127,7 +153,7 @@ class _MeteredCoroutine(Coroutine[Any, Any, _Result]):
                 finally:
                     budget.leave()
             else:
-                awaited = _Turn(self._share, new=new)
+                awaited = _Turn(self._share, new=new, expected_s=self._expected_s if new else 0.0)
         except asyncio.CancelledError as cancelled:
             without_tracebacks(cancelled)
             raise

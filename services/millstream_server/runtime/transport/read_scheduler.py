@@ -19,10 +19,8 @@ _HELD_BYTES_MAX = 4 * 1024 * 1024
 _UNREAD_PAUSE_S = 1.0
 # Input that is read this soon after a pause may have been in the socket since the pause began.
 _AFTER_PAUSE_S = 0.05
-# The estimated CPU time for handling input, assuming that it consists of small calls. The maximum
-# keeps the wait short for large messages, which cost much less per byte.
-_EXPECTED_S_PER_BYTE = 2e-6
-_EXPECTED_S_MAX = 0.004
+# A generous estimate of the CPU time for handling input, assuming that it consists of small calls.
+_EXPECTED_S_PER_BYTE = 4e-6
 # The time budget is checked after this many frames.
 _FRAMES_PER_STEP = 32
 
@@ -118,7 +116,7 @@ class ReadScheduler:
     def _defer(self, data: bytes) -> None:
         self.unparsed = data
         self._pause()
-        expected_s = min(_EXPECTED_S_PER_BYTE * len(data), _EXPECTED_S_MAX)
+        expected_s = _EXPECTED_S_PER_BYTE * len(data)
         self.share.queue(self._parse_deferred, new=True, expected_s=expected_s)
 
     def _parse_deferred(self) -> None:

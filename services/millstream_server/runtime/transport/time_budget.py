@@ -35,6 +35,9 @@ _URGENT_PART = 0.75
 # The processor time that an idle client may save up, so that all steps of its next request run
 # ahead of the busy clients.
 _CREDIT_S = 0.010
+# Even with the largest spread, the credit makes up for this wait. A client that expects too much
+# time therefore keeps its fair share.
+_EXPECTED_S_MAX = _CREDIT_S / 1.5
 # A client is charged no more than this for one quantum, which may have included a garbage
 # collection.
 _CHARGE_S_MAX = 0.005
@@ -226,6 +229,7 @@ class Share:
         ``expected_s`` is the time that the job and the work that it begins will need. An idle
         client waits as if it had used about that time already. The work then runs without waiting
         for all other clients at each step, while its objects are still in the processor's caches.
+        Estimate generously: work that needs more than half of the time may have to wait again.
         """
         if new:
             self._new_jobs.append(job)
@@ -233,7 +237,7 @@ class Share:
             self._jobs.append((job, new))
         if not self._queued:
             self._queued = True
-            self._fair_queue.push(self, self._spread * expected_s)
+            self._fair_queue.push(self, self._spread * min(expected_s, _EXPECTED_S_MAX))
             self.budget.fall_behind()
 
     @property

@@ -42,6 +42,9 @@ from millstream_server.runtime.transport.time_budget import Share
 from millstream_server.runtime.web.http1_requests import RequestHead, RequestMark, RequestParser
 from millstream_server.runtime.web.http1_responses import CONTINUE, ResponseEncoder
 
+# A generous estimate of the CPU time of a small request. With it, an overloaded node finishes the
+# requests that it has begun before it begins those of all other connections.
+_EXPECTED_S = 0.0005
 _KEEPALIVE_PROBES = 3
 _TIMER_RESOLUTION_S = 0.001
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.
@@ -253,7 +256,7 @@ class Http1Connection(AcceptedConnection):
         self._start(self._serve(request))
 
     def _start(self, work: Coroutine[None, None, None]) -> None:
-        task = start_client_task(self._share, work, self._loop)
+        task = start_client_task(self._share, work, self._loop, _EXPECTED_S)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

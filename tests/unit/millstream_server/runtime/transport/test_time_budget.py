@@ -124,6 +124,49 @@ async def test_work_that_waited_for_its_expected_time_runs_its_steps_together(bu
     assert "".join(order) == "caaabbb"
 
 
+@pytest.mark.parametrize("is_stated_at_the_start", [True, False])
+async def test_few_tasks_with_an_expected_time_are_in_progress_at_once(
+    budget, is_stated_at_the_start
+):
+    in_progress, counts = set(), []
+
+    async def request(number):
+        if not is_stated_at_the_start:
+            await yield_time_slice(expected_s=0.01)
+        in_progress.add(number)
+        counts.append(len(in_progress))
+        for _ in range(3):
+            budget.spend(1)
+            await asyncio.sleep(0)
+        in_progress.remove(number)
+
+    budget.fall_behind()
+    stop, expected_s = budget.keep_busy(), 0.01 if is_stated_at_the_start else 0.0
+    await asyncio.gather(
+        *(
+            start_client_task(budget.new_share(), request(number), expected_s=expected_s)
+            for number in range(100)
+        )
+    )
+    stop()
+    assert max(counts) < 30
+
+
+async def test_a_client_that_expects_far_too_much_time_keeps_its_share(budget):
+    stop, count = budget.keep_busy(20), 0
+
+    async def work():
+        nonlocal count
+        while budget.now_s < 2.1:
+            await yield_time_slice(expected_s=1.0)
+            budget.spend(4)
+            count += 1
+
+    await start_client_task(budget.new_share(), work())
+    stop()
+    assert 4 * count >= 90  # Its share is 100 ms.
+
+
 async def test_a_client_beyond_its_share_does_not_wait_for_a_whole_burst_of_every_other(budget):
     def burst(share, steps=4):
         share.queue(partial(step, share, steps), new=True, expected_s=0.001 * steps)
