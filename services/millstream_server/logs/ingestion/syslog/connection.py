@@ -2,9 +2,14 @@
 
 It stops reading while its messages wait to be stored, which slows the sender down. Messages that
 were read are stored even if the sender has disconnected.
+
+While its socket has a backlog, the connection reads by itself, in its turn of the time budget. The
+event loop would read from all such sockets at once. An overloaded node would then have to choose
+between large reads, which wait in its memory, and small reads, which cost more for each message.
 """
 
 import asyncio
+import os
 import select
 import socket
 import ssl
@@ -29,14 +34,17 @@ from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.system.platform import set_keepalive_times, set_socket_option
 from millstream_server.runtime.transport.certificate_expiry import EXPIRED, CertificateExpiry
+from millstream_server.runtime.transport.client_tasks import yield_time_slice
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
 from millstream_server.runtime.transport.listener import HANDSHAKE_S, TlsContext, failure_reason
 from millstream_server.runtime.transport.peers import address_of
 from millstream_server.runtime.transport.time_budget import TimeBudget
 
 _READ_BYTES = 64 * 1024
-# An overloaded node leaves more input in the sockets, so that many senders need little memory.
+# The event loop of an overloaded node reads less, because that input has to wait for a turn.
 _OVERLOADED_READ_BYTES = 16 * 1024
+# A generous estimate of the CPU time for storing input, assuming short messages.
+_EXPECTED_S_PER_BYTE = 1.5e-7
 _KEEPALIVE_IDLE_S = 60
 _KEEPALIVE_INTERVAL_S = 10
 _KEEPALIVE_PROBES = 6
@@ -169,7 +177,7 @@ class SyslogConnection(asyncio.BufferedProtocol):
         if self._transport.is_closing():
             return False
         poll = select.poll()
-        poll.register(self._transport.get_extra_info("socket").fileno(), select.POLLIN)
+        poll.register(self._descriptor(), select.POLLIN)
         return bool(poll.poll(0))
 
     def announce_close(self) -> None:
@@ -198,25 +206,51 @@ class SyslogConnection(asyncio.BufferedProtocol):
         try:
             caller.account.connect(self._peer)
             while True:
+                await self._wait_for_turn()
+                if self._is_paused:
+                    self._read_backlog()
                 while await self._intake.store_batch(
                     caller, self._take, self._joiner, is_quiet=self._is_quiet
                 ):
                     pass
                 if self._has_ended:
                     return
-                await self._wait_for_input()
+                if not self._is_paused:
+                    await self._wait_for_input()
         except (NotSyslogError, ServiceError) as error:
             self._on_refused(self._peer, f"syslog: {error}")
         finally:
             self.close()
             self._intake.disconnected(self._peer)
 
+    async def _wait_for_turn(self) -> None:
+        """Let the clients that need less time go first, if the node is overloaded."""
+        if self._budget.behind or self._budget.time_is_up():
+            size = _READ_BYTES if self._is_paused else self._framer.buffered_bytes
+            await yield_time_slice(expected_s=_EXPECTED_S_PER_BYTE * size)
+
+    def _read_backlog(self) -> None:
+        """Read from the paused socket. If it has no input, let the event loop watch it again, which
+        also detects that the sender has disconnected."""
+        if self._transport.is_closing():
+            self._is_paused = False
+            return
+        try:
+            size = os.readv(self._descriptor(), [self._buffer[:_READ_BYTES]])
+        except OSError:
+            size = 0
+        if size:
+            self.buffer_updated(size)
+        else:
+            self._is_paused = False
+            self._transport.resume_reading()
+
+    def _descriptor(self) -> int:
+        return cast("int", self._transport.get_extra_info("socket").fileno())
+
     async def _wait_for_input(self) -> None:
         self._arrived.clear()
         self._idle_since_s = self._loop.time()
-        if self._is_paused:
-            self._is_paused = False
-            self._transport.resume_reading()
         if await stays_quiet(self._arrived, self._joiner):
             self._is_quiet = not self.has_unread_input()
 

@@ -67,6 +67,19 @@ def _memory_bytes(texts: Sequence[bytes]) -> int:
     return sum(map(len, texts)) + len(texts) * _MESSAGE_OVERHEAD_BYTES
 
 
+def fitting_messages(texts: list[bytes], free_bytes: int, held_bytes: int) -> list[bytes]:
+    """Return the messages that a sender may add to its ``held_bytes``. It may hold as much as
+    remains free, which leaves space for the other senders."""
+    kept = []
+    for text in texts:
+        size = len(text) + _MESSAGE_OVERHEAD_BYTES
+        if held_bytes + size <= free_bytes:
+            kept.append(text)
+            held_bytes += size
+            free_bytes -= size
+    return kept
+
+
 class UdpPort:
     """Binds its port when it is created, and reads after ``start``."""
 
@@ -159,22 +172,19 @@ class UdpPort:
         host = address[0]
         queue = self._queues.get(host) or _SenderQueue(deque(), asyncio.Event())
         is_new = not queue.held_bytes
-        size = _memory_bytes(texts) + is_new * _SENDER_OVERHEAD_BYTES
-        # A sender may hold as much as remains free, which leaves space for the others.
-        spare_bytes = self._buffer_bytes - self._held_bytes - queue.held_bytes - size
-        if len(texts) > 1 and spare_bytes < size:  # Each message also reduces the free space.
-            for text in texts:
-                self._enqueue([text], address)
-            return
-        if spare_bytes < 0:
+        overhead_bytes = _SENDER_OVERHEAD_BYTES if is_new else 0
+        free_bytes = self._buffer_bytes - self._held_bytes - overhead_bytes
+        kept = fitting_messages(texts, free_bytes, queue.held_bytes)
+        if dropped := len(texts) - len(kept):
             reason = (
                 "they arrive faster than they are stored: use TCP, or raise syslog.buffer.bytes"
             )
-            self._intake.reports.note_drop("buffer_full", client_host(host), 1, reason)
+            self._intake.reports.note_drop("buffer_full", client_host(host), dropped, reason)
+        if not kept:
             return
-        queue.messages.extend(zip(texts, repeat(self._intake.now_ms())))
+        queue.messages.extend(zip(kept, repeat(self._intake.now_ms())))
         queue.arrived.set()
-        self._hold(queue, size)
+        self._hold(queue, _memory_bytes(kept) + overhead_bytes)
         if is_new:
             self._queues[host] = queue
             task = start_client_task(self._writing, self._drain(queue, address))
