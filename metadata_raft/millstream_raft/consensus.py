@@ -228,8 +228,9 @@ class Consensus(Protocol):
         the index that this node has applied by then.
 
         The state then contains every entry that any node acknowledged before the call, and the
-        listener has been notified of these entries. Concurrent calls share one round trip. Raises
-        NotProposed or OutcomeUnknown; a failed barrier has no effect in either case.
+        listener has been notified of these entries. Concurrent calls share one round trip, which
+        is a new log entry if the quorum has other members. Raises NotProposed or OutcomeUnknown; a
+        failed barrier has no effect in either case.
         """
 
     def status(self) -> ConsensusStatus:

@@ -53,6 +53,11 @@ class Proposal:
         #: Receives the result and the index. Used only on the event loop.
         self.waiter = waiter
 
+    @property
+    def is_barrier(self) -> bool:
+        """True if the proposal changes nothing."""
+        return self.entry is None and self.membership is None
+
 
 class ProposalQueue:
     """The waiting proposals. Added and withdrawn on the event loop, taken on the raft thread."""

@@ -256,8 +256,19 @@ class RaftDriver:
     def _may_propose(self) -> bool:
         return self._seen.is_leader and self._under_way is None and len(self._queue) > 0
 
+    def _is_only_member(self) -> bool:
+        """Return True if a barrier needs no log entry, which would cost a sync for every heartbeat.
+        A learner needs the entry, because it proves that it is running by acknowledging it."""
+        core = self._core
+        is_alone = core.membership.members.keys() == {core.node_id}
+        return is_alone and core.membership == core.committed_membership
+
     def _propose_waiting(self) -> None:
         batch = self._queue.take_batch()
+        if self._is_only_member() and all(proposal.is_barrier for proposal in batch):
+            index = self._core.applied_index
+            self._replica.outcomes += (Answered(proposal, index, b"", None) for proposal in batch)
+            return
         self._under_way = batch
 
         def done(results: list[bytes] | None) -> None:

@@ -1,6 +1,7 @@
 """Voters run step by step on a fake clock: elections, proposals, restarts."""
 
 from millstream_raft.consensus import NotProposed, OutcomeUnknown
+from millstream_raft.membership.changes import with_learner
 from millstream_raft.node.raft_driver import (
     Answered,
     Committed,
@@ -60,6 +61,30 @@ async def test_three_voters_elect_and_apply_the_same():
     status = voters.drivers[leader].status()
     assert all(voter.connected for voter in status.voters.values())
     assert {voter.match_index for voter in status.voters.values()} == {status.last_index}
+
+
+async def test_a_single_voter_answers_a_barrier_without_writing():
+    voters = Voters(1)
+    voters.run(100)
+    voters.propose(1, b"entry")
+    committed, _ = voters.step(1)
+    before = voters.drivers[1].status()
+    barrier = voters.propose(1, None)
+    assert voters.step(1) == [Answered(barrier, committed.index, b"", None)]
+    assert voters.drivers[1].status() == before
+
+
+async def test_a_barrier_is_a_new_entry_if_a_learner_could_acknowledge_it():
+    voters = Voters(1)
+    voters.run(100)
+    core = voters.cores[1]
+    core.change_membership(with_learner(core.membership, 2, "b:1"), lambda _: None)
+    voters.run(100)
+    assert core.committed_membership.learners == {2: "b:1"}
+    last_index = voters.drivers[1].status().last_index
+    barrier = voters.propose(1, None)
+    voters.run(100)
+    assert voters.answers(1)[barrier].index == last_index + 1
 
 
 async def test_barrier_needs_a_majority():
