@@ -243,16 +243,21 @@ class DirectoryWriter:
             return
         behind: dict[Log, int] = {}
         due: list[Log] = []
+        # These logs join a flush early, so that they share its write of the checkpoint.
+        half_due: list[Log] = []
         for log in self._directory.all_logs():
             if log.failure is not None or log.written_end_offset == log.recovery_point:
                 continue
             since = behind[log] = self._behind_since_ms.get(log, now_ms)
-            if now_ms - since >= self._flush_delay_ms(log):
+            delay_ms = self._flush_delay_ms(log)
+            if now_ms - since >= delay_ms:
                 due.append(log)
+            elif 2 * (now_ms - since) >= delay_ms:
+                half_due.append(log)
         self._behind_since_ms = behind
         if due and not self._maintaining:
             due.sort(key=behind.__getitem__)
-            self._flush(due[:_FLUSHED_TOGETHER])
+            self._flush([*due, *half_due][:_FLUSHED_TOGETHER])
 
     def _flush(self, logs: Sequence[Log]) -> None:
         """Flush several logs in one job. Appends wait until it has finished."""
@@ -262,7 +267,7 @@ class DirectoryWriter:
             self._directory.health.begin_operation()
             # The next append fails with the same error and reports it.
             with suppress(StorageError):
-                log.writer.flush(save=False)  # The checkpoint is saved at the end of the job.
+                log.writer.advance_recovery_point()  # The job saves the checkpoint at its end.
 
         def flushed(_: object, error: StorageError | None) -> None:
             self._maintaining = False

@@ -7,6 +7,10 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
 
+# Recovery reads the header of each batch after the last producer snapshot. For fewer batches than
+# this, that takes less time than writing the snapshot and the indexes at every recovery point.
+_REPLAYED_BATCHES_MAX = 512
+
 
 class LogWriter:
     """Advances the written end offset, the synced end offset and the recovery point of one log.
@@ -19,6 +23,10 @@ class LogWriter:
         self._files = files
         # The bytes written since the recovery point last advanced.
         self.unflushed_bytes = 0
+        # The batches written since the last producer snapshot.
+        self._batches_to_replay = 0
+        # The offset of that snapshot, if the recovery point has advanced without a new one.
+        self._older_snapshot: int | None = None
         # The directory is known to have at least this format version.
         self._known_format = 0
 
@@ -55,6 +63,7 @@ class LogWriter:
                             if batch.aborted is not None:
                                 files.aborted.add(batch.aborted)
                     self.unflushed_bytes += append.size_bytes
+                    self._batches_to_replay += len(append.batches)
                     files.written_end_offset = append.end_offset
                 done += count
         if files.failure is not None:
@@ -101,8 +110,19 @@ class LogWriter:
         due = self.unflushed_bytes >= self._files.directory.recovery_point_bytes
         self._sync(move_recovery_point=due)
 
+    def advance_recovery_point(self) -> None:
+        """Like ``flush`` without ``save``, but leave the producer snapshot and the indexes to a
+        later call while few batches are missing from them. Raises DirectoryOfflineError."""
+        files = self._files
+        files.check()
+        needs_snapshot = self._has_rolled or self._batches_to_replay >= _REPLAYED_BATCHES_MAX
+        self._sync(move_recovery_point=needs_snapshot)
+        if not needs_snapshot and files.synced_end_offset > files.recovery_point:
+            self._older_snapshot = self._snapshot_offset
+            self._move_recovery_point(files.synced_end_offset)
+
     def flush(self, *, save: bool = True) -> None:
-        """Sync all written records and advance the recovery point.
+        """Sync all written records, and advance the recovery point with a producer snapshot.
 
         Without ``save``, the caller saves the checkpoint for several logs at once. If the disk is
         full, the checkpoint file keeps its old, lower offsets. Raises DirectoryOfflineError.
@@ -122,7 +142,7 @@ class LogWriter:
         segments, health = files.segments, files.directory.health
         health.check()
         generation = files.generation
-        rolled = len(segments.all) > 1 and segments.active.base_offset > files.recovery_point
+        rolled = self._has_rolled
         wanted = move_recovery_point or rolled
         target, snapshot = files.written_snapshot() if wanted else (files.written_end_offset, None)
         try:
@@ -136,13 +156,30 @@ class LogWriter:
         if generation != files.generation and target > files.written_end_offset:
             return
         files.synced_end_offset = max(files.synced_end_offset, target)
-        if snapshot is not None and target > files.recovery_point:
+        if snapshot is not None and target > self._snapshot_offset:
             try:
                 segments.flush_indexes()
                 files.snapshots.write(target, snapshot, first=files.local_start_offset)
-                self.unflushed_bytes = 0
-                files.recovery_point = target
-                files.update_checkpoint()
+                self._batches_to_replay = 0
+                self._older_snapshot = None
+                self._move_recovery_point(target)
             except OSError as error:
                 # Without space for the snapshot, the recovery point stays. The next sync retries.
                 files.error_for("writing a producer snapshot", error)
+
+    @property
+    def _snapshot_offset(self) -> int:
+        """The last recovery point that has a producer snapshot. A truncation lowers it too."""
+        point = self._files.recovery_point
+        return point if self._older_snapshot is None else min(point, self._older_snapshot)
+
+    @property
+    def _has_rolled(self) -> bool:
+        """True if a segment was rolled since the last producer snapshot."""
+        segments = self._files.segments
+        return len(segments.all) > 1 and segments.active.base_offset > self._snapshot_offset
+
+    def _move_recovery_point(self, offset: int) -> None:
+        self.unflushed_bytes = 0
+        self._files.recovery_point = offset
+        self._files.update_checkpoint()

@@ -25,6 +25,8 @@ def run_until_power_loss(seed: int) -> None:
             batch = make_batch((value,), producer_id=5)
             unacknowledged.append(batch.data[42:])
             appender.submit(batch, epoch=life + 1)
+            if random.random() < 0.2:
+                appender.writer.maintain(30_000 * len(unacknowledged))
             if random.random() < 0.5:
                 appender.executor.run()
         acknowledged = appender.log.synced_end_offset - len(expected)

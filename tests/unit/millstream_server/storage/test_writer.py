@@ -3,6 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from millstream_server.storage.log import log_writer
+from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import StorageError, WriterOverloadedError
 from millstream_server.storage.model.log_key import LogKey
@@ -208,6 +210,58 @@ def test_recovery_points_move_with_bytes_and_with_time() -> None:
     assert appender.log.recovery_point == 4
     again = Appender(appender.files)
     assert again.directory.recovery.scanned_bytes == 0
+
+
+def test_logs_that_are_half_due_advance_their_recovery_points_together(monkeypatch) -> None:
+    appender = Appender()
+    logs = [appender.directory.create_log(bytes(16), at, appender.config) for at in range(3)]
+    for log, now_ms in zip(logs, (0, 15_000, 15_001), strict=True):
+        monkeypatch.setattr(Appender, "log", log)
+        appender.append()
+        appender.writer.maintain(now_ms)
+    appender.writer.maintain(30_000)
+    appender.executor.run()
+    assert [log.recovery_point for log in logs] == [1, 1, 0]
+
+
+def append_and_wait(appender: Appender, count: int) -> list[str]:
+    """Append batches of one producer, let the recovery point pass them, and return the names of
+    the snapshots and indexes."""
+    for _ in range(count):
+        sequence = appender.log.end_offset
+        appender.append(make_batch((b"x" * 5000,), producer_id=7, base_sequence=sequence))
+    appender.writer.maintain(0)
+    appender.writer.maintain(30_000)
+    appender.executor.run()
+    assert appender.log.recovery_point == appender.log.end_offset
+    names = appender.files.list_directory(appender.folder)
+    return [name.lstrip("0") for name in names if not name.endswith(".log")]
+
+
+def test_a_quiet_log_writes_its_snapshot_and_indexes_only_after_many_batches(monkeypatch) -> None:
+    monkeypatch.setattr(log_writer, "_REPLAYED_BATCHES_MAX", 5)
+    appender = Appender()
+    assert append_and_wait(appender, 2) == append_and_wait(appender, 2) == []
+    written = [".index", ".timeindex", "5.producers"]
+    assert append_and_wait(appender, 1) == append_and_wait(appender, 4) == written
+
+
+def test_recovery_rebuilds_the_producer_state_below_a_recovery_point_without_a_snapshot() -> None:
+    appender = Appender()
+    assert append_and_wait(appender, 3) == []
+    appender.files.power_loss()
+    again = Appender(appender.files)
+    assert again.directory.recovery.scanned_bytes == 0
+    assert again.read_all() == appender.read_all()
+    assert again.log.producers == appender.log.producers
+
+
+@pytest.mark.parametrize("job", [Log.flush, lambda log: log.sealer.roll()], ids=["flush", "roll"])
+def test_a_flush_or_a_roll_writes_the_snapshot_that_a_quiet_log_has_left_out(job) -> None:
+    appender = Appender()
+    assert append_and_wait(appender, 3) == []
+    job(appender.log)
+    assert "3.producers" in append_and_wait(appender, 0)
 
 
 def test_flush_times_are_reported() -> None:
