@@ -92,7 +92,10 @@ class Measurements:
             new_bytes = written_bytes(pid) - before_bytes[column]
             self._add("bytes written per byte of lines", new_bytes / received_bytes, column)
         new_requests = self._archive_requests() - before_requests
-        self._add("archive requests per day", new_requests / seconds * DAY_MS / 1000)
+        days = seconds * 1000 / DAY_MS
+        self._add("archive requests per day", new_requests.total() / days)
+        for operation, count in new_requests.most_common():
+            self._add(f"archive requests per day, {operation.upper()}", count / days)
         for column, durations_s in load.pushes_s.items():
             ordered_s = sorted(durations_s)
             self._add("pushes per second", len(ordered_s) / seconds, column)
@@ -130,9 +133,15 @@ class Measurements:
                 f"memory {phase}, MB", usage.peak_megabytes, column=column, at_most=limit
             )
 
-    def _archive_requests(self) -> float:
-        port = self._servers.node.admin_port
-        return sum(scraping.values(port, "millstream_archive_requests_total"))
+    def _archive_requests(self) -> Counter[str]:
+        """Return the requests so far, by operation."""
+        return Counter(
+            {
+                sample.labels["operation"]: int(sample.value)
+                for sample in scraping.samples(self._servers.node.admin_port)
+                if sample.name == "millstream_archive_requests_total"
+            }
+        )
 
     def _processors(self, name: str, seconds: float) -> None:
         pids = self._servers.pids
