@@ -42,10 +42,17 @@ class Offload(Protocol):
 class BackupLoader:
     """Reads the backups in one store, and caches all but chunks. Its methods raise StoreError."""
 
-    def __init__(self, store: ObjectStore, bytes_max: int = 4 * 1024 * 1024) -> None:
+    def __init__(
+        self,
+        store: ObjectStore,
+        bytes_max: int = 4 * 1024 * 1024,
+        *,
+        archive: ManifestLoader | None = None,
+    ) -> None:
+        """``archive`` is the archiver's loader, which has cached the heads that it wrote."""
         self.store = store
         self._documents = ManifestLoader(store, bytes_max)
-        self.archive_head = self._documents.head
+        self.archive_head = (archive or self._documents).head
 
     async def manifest(self, folder: PartitionFolder, ref: ObjectRef) -> BackupManifest:
         """Return a partition's manifest."""

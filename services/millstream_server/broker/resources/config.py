@@ -36,8 +36,11 @@ class ArchiveConfig(Struct, frozen=True):
     read_stall_ms: int = 5_000
     # How often the broker checks that the archive has the cluster's marker.
     check_interval_ms: int = 30_000
-    # How often the broker samples the oldest objects, and looks for the offers of followers.
+    # How often the broker looks for the offers of followers, and reads known cold objects again.
     watch_interval_ms: int = 30_000
+    # The oldest objects are sampled once in this many of those intervals. A lifecycle rule acts
+    # about once a day, and evictions have their own check.
+    watches_per_sample: int = 10
     # The maximum number of segments in the head and in a page of a manifest.
     head_segments: int = 32
     page_segments: int = 1024

@@ -22,6 +22,7 @@ ARCHIVE_CONFIG = ArchiveConfig(
     read_stall_ms=2_000,
     check_interval_ms=500,
     watch_interval_ms=500,
+    watches_per_sample=1,
     head_segments=2,
     page_segments=3,
 )

@@ -16,7 +16,7 @@ from millstream_server.archive.manifests.format import ManifestHead, PageRef
 from millstream_server.archive.manifests.names import HEAD
 from millstream_server.archive.store.errors import LOST, StoreError
 
-# Garbage is deleted in batches, at most this many times per grace period.
+# Garbage is deleted in one batch per grace period, or in this many while it has deleted records.
 _BATCHES_PER_DELAY = 4
 # A deposed leader may upload at any time, so a folder is also swept after this many grace periods.
 _DELAYS_PER_SWEEP = 24
@@ -34,7 +34,8 @@ class ArchiveGarbageCollector:
         self._superseding: GracePeriods[int] = GracePeriods(delay_ms)
         self._abandoned: GracePeriods[str] = GracePeriods(delay_ms)
         self._period_ms = max(delay_ms, _INTERVALS_PER_SWEEP_MIN * context.interval_ms)
-        self._swept_ms = self._next_ms = context.clock.monotonic_ms()
+        self._swept_ms = context.clock.monotonic_ms()
+        self._collected_ms = self._swept_ms - self._period_ms
 
     def is_due(self, now_ms: int) -> bool:
         """Return True if a grace period is over, or it is time for a sweep."""
@@ -44,7 +45,8 @@ class ArchiveGarbageCollector:
         self._superseding.observe(manifest.uncollected, now_ms)
         if not self._context.presences.copies.allow_deletion():
             return False
-        return now_ms >= self._next_ms and bool(
+        batches = _BATCHES_PER_DELAY if manifest.stores_deleted_records else 1
+        return now_ms - self._collected_ms >= self._period_ms // batches and bool(
             self._superseding.due(now_ms) or self._abandoned.due(now_ms) or self._sweeps(now_ms)
         )
 
@@ -74,7 +76,7 @@ class ArchiveGarbageCollector:
                 await self._delete(dict.fromkeys(names), pinned)
         manifest.collected.update(sequences)
         self._abandoned.remove(abandoned)
-        self._next_ms = now_ms + self._period_ms // _BATCHES_PER_DELAY
+        self._collected_ms = now_ms
 
     async def _pinned(self, names: Iterable[str], published: Iterable[str]) -> set[str]:
         """A later sweep finds the objects that are no longer pinned."""

@@ -24,7 +24,7 @@ _SAMPLED_ENTRIES_MAX = 64
 
 
 class ObjectWatcher:
-    """Reads one byte of the oldest objects of one partition per interval. A lifecycle rule
+    """Reads one byte of the oldest objects of one partition per sample. A lifecycle rule
     applies to all partitions alike, so the first sample after it has acted shows its effect."""
 
     def __init__(self, context: ArchiverContext) -> None:
@@ -44,12 +44,11 @@ class ObjectWatcher:
                     await self._watch(number)
 
     async def _watch(self, number: int) -> None:
-        checks: list[Callable[[], Awaitable[None]]] = [
-            self._receive_offers,
-            partial(self._sample_archive, number),
-            partial(self._sample_backup, number),
-            *(partial(self._read, key) for key in sorted(self._archive.store.cold_keys)),
-        ]
+        checks: list[Callable[[], Awaitable[None]]] = [self._receive_offers]
+        sample, watches_since = divmod(number, self._context.config.watches_per_sample)
+        if not watches_since:
+            checks += partial(self._sample_archive, sample), partial(self._sample_backup, sample)
+        checks += (partial(self._read, key) for key in sorted(self._archive.store.cold_keys))
         for check in checks:
             # The store records cold objects, and the check of the marker reports an outage.
             with suppress(StoreError, StorageError, ServiceError):

@@ -48,7 +48,7 @@ class BackupPins:
     def __init__(self, cluster: MetadataPlane, archive: ArchiveBinding) -> None:
         self._cluster = cluster
         self._archive = archive
-        self.loader = BackupLoader(archive.store)
+        self.loader = BackupLoader(archive.store, archive=archive.manifests)
         self._loaded: dict[str, BackupPoint | None] = {}
         # The name of the last committed point that was seen to be the newest published one.
         self._published = ""

@@ -1,9 +1,14 @@
 """Retention, trims and deleted topics remove objects, and nothing else does."""
 
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
 import pytest
 from msgspec.structs import replace
 
+from millstream_server.archive.broker.archiving.garbage_collector import ArchiveGarbageCollector
 from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
+from tests.fakes.manual_clock import ManualClock
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -106,6 +111,43 @@ async def test_nothing_is_deleted_during_the_grace_period(unstarted):
     delete_topic(brokers)
     await until(lambda: not brokers.head())
     assert brokers.rows(segments) == brokers.lines
+
+
+async def test_garbage_waits_for_the_next_grace_period_unless_it_has_deleted_records():
+    clock = ManualClock()
+    context = SimpleNamespace(
+        clock=clock,
+        config=SimpleNamespace(delete_delay_ms=1000),
+        interval_ms=1,
+        presences=SimpleNamespace(copies=SimpleNamespace(allow_deletion=lambda: True)),
+    )
+    manifest = SimpleNamespace(
+        context=context,
+        pointer=None,
+        leader_epoch=1,
+        uncollected=[1],
+        collected=set(),
+        needs_sweep=False,
+        stores_deleted_records=False,
+        head=AsyncMock(return_value=None),
+    )
+    collector = ArchiveGarbageCollector(manifest)
+
+    def is_due_after(elapsed_ms: int) -> bool:
+        clock.advance(elapsed_ms)
+        return collector.is_due(clock.monotonic_ms())
+
+    assert not is_due_after(0)
+    manifest.uncollected = [1, 2]
+    assert not is_due_after(100)
+    assert is_due_after(900)
+    await collector.run()
+    manifest.uncollected = [2]
+    assert not is_due_after(250)
+    manifest.stores_deleted_records = True
+    assert is_due_after(0)
+    manifest.stores_deleted_records = False
+    assert is_due_after(750)
 
 
 async def test_a_deleted_topic_keeps_its_tombstone_until_all_objects_are_gone(brokers):

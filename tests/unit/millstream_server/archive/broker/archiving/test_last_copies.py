@@ -31,7 +31,7 @@ def report_of(brokers):
 
 @pytest.fixture
 async def brokers(unstarted):
-    await unstarted.start(watch_interval_ms=50)
+    await unstarted.start(watch_interval_ms=50, watches_per_sample=2)
     return unstarted
 
 
@@ -147,6 +147,29 @@ async def test_an_expired_object_is_replaced_or_reported_without_a_read(brokers)
     brokers.bucket.delete(key_of(brokers))
     [fault] = await until(lambda: report_of(brokers).unreadable)
     assert fault.end_offset == 10
+
+
+async def test_objects_are_sampled_less_often_than_offers_are_listed(unstarted):
+    brokers = unstarted
+    await brokers.start(watch_interval_ms=5, watches_per_sample=4)
+    await brokers.archive()
+    await brokers.add_follower(2)
+    requests = brokers.store.requests
+    sample = "get", key_of(brokers)
+    requests.clear()
+    await until(lambda: requests.count(sample) >= 2)
+    first = requests.index(sample)
+    between = requests[first : requests.index(sample, first + 1)]
+    assert sum(operation == "list" and "repairs" in key for operation, key in between) == 4
+
+
+async def test_the_backup_does_not_download_a_head_that_this_broker_wrote(unwatched):
+    brokers = unwatched
+    await brokers.archive()
+    pins = BackupPins(brokers.context.cluster, brokers.feature.binding)
+    head = await pins.loader.archive_head(brokers.folder, brokers.pointer)
+    assert head.end_offset == 10
+    assert ("get", brokers.folder.key(head.name)) not in brokers.store.requests
 
 
 async def test_cold_objects_are_reported_without_a_read_and_keep_the_local_copy(brokers):
