@@ -93,7 +93,7 @@ faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACT
 mutants: setup ## Plant bugs for the tests to find: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
 	@$(BIN)/python -m tools.campaigns.mutants
 
-overload: setup ## Send ten times the peak load: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
+overload: setup ## Send ten times the peak load: ONLY NODES SECONDS REPEAT SENDERS JUDGE REQUESTS
 	@$(BIN)/python -m tools.campaigns.overload
 
 campaign: $(call named,campaign) ## Run another fault campaign, or test with third-party programs: NAME

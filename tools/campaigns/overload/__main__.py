@@ -5,7 +5,8 @@ send as fast as the nodes respond, which gives the peak throughput. Then ten tim
 run for SECONDS, each offering the rate that one sender reached at the peak. Meanwhile a light
 client sends ten requests per second of the same kind, and two group members must keep their
 sessions. The peak is measured again afterwards, and throughput is compared with the mean of both
-measurements.
+measurements. On a shared machine, equal phases differ by a third, so this comparison is the median
+of REPEAT rounds (3). All other checks cover every round.
 
 librdkafka would absorb any rate in large batches, so it has no peak. It runs as 100 producers with
 200 lines per second each. Syslog has no responses, so its light client uses plain HTTP.
@@ -27,7 +28,8 @@ import time
 from collections import Counter
 from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
-from typing import Any
+from statistics import median
+from typing import Any, NamedTuple
 
 from tools.campaigns.overload.memory import MEMORY_WORKLOADS, measure_memory
 from tools.campaigns.overload.observed import Observed, observed
@@ -52,6 +54,16 @@ _NEVER = (
 )
 
 
+class _Round(NamedTuple):
+    """One phase of overload, and the mean of the peaks before and after it."""
+
+    heavy: Tally
+    light: Tally
+    reached_per_s: float
+    peak_per_s: float
+    megabytes: float
+
+
 def _run_together(
     nodes: Observed, processes: Executor, *phases: Phase
 ) -> tuple[list[tuple[Tally, float]], float]:
@@ -70,17 +82,17 @@ def _run_together(
     return results, megabytes
 
 
-def measure(nodes: Observed, processes: Executor, name: str, senders: int, seconds: int):
+def measure(
+    nodes: Observed, processes: Executor, name: str, senders: int, seconds: int, repeat: int
+) -> dict[str, Any]:
     workload, targets = WORKLOADS[name], nodes.targets
-    acknowledged: Counter[str] = Counter()
-    datagrams: list[int] = []
+    at_peak: list[Tally] = []
     before = nodes.events()
 
     def at_full_speed(label: str, depth: int) -> tuple[float, float, int]:
         phase = Phase(name, label, targets, senders, math.inf, depth, max(2, seconds / 10))
         [(tally, rate)], megabytes = _run_together(nodes, processes, phase)
-        acknowledged.update(tally.acknowledged)
-        datagrams.append(tally.datagrams)
+        at_peak.append(tally)
         return rate, megabytes, depth
 
     tried = [at_full_speed(f"peak{depth}", depth) for depth in workload.peak_depths]
@@ -89,33 +101,44 @@ def measure(nodes: Observed, processes: Executor, name: str, senders: int, secon
     if not workload.peak_depths:
         count, rate = _LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE
     light_name = "http-lines" if workload.is_syslog else name
-    [(heavy, reached), (light, _)], megabytes = _run_together(
-        nodes,
-        processes,
-        Phase(name, "heavy", targets, count, rate, workload.depth, seconds),
-        Phase(light_name, "light", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True),
-    )
-    if peak:  # the speed of a shared machine drifts within a minute
-        peak = (peak + at_full_speed("after", peak_depth)[0]) / 2
+    rounds: list[_Round] = []
+    for number in range(repeat):
+        [(heavy, reached), (light, _)], megabytes = _run_together(
+            nodes,
+            processes,
+            Phase(name, f"heavy{number}", targets, count, rate, workload.depth, seconds),
+            Phase(
+                light_name, f"light{number}", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True
+            ),
+        )
+        after = at_full_speed(f"after{number}", peak_depth)[0] if peak else 0.0
+        rounds.append(_Round(heavy, light, reached, (peak + after) / 2, megabytes))
+        peak = after
     events = nodes.events()
     events.subtract(before)
-    latencies_s = sorted(light.latencies_s) or [seconds]
+    overloaded = [tally for each in rounds for tally in (each.heavy, each.light)]
+    tallies = at_peak + overloaded
+    datagrams = sum(tally.datagrams for tally in tallies)
+    megabytes = max(each.megabytes for each in rounds)
+    ratios = [each.reached_per_s / each.peak_per_s for each in rounds if each.peak_per_s]
     return {
-        "peak_per_s": round(peak),
+        "peak_per_s": round(median(each.peak_per_s for each in rounds)),
         "offered_per_s": round(count * rate),
-        "reached_per_s": round(reached),
-        "throughput_ratio": round(reached / peak, 2) if peak else None,
+        "reached_per_s": round(median(each.reached_per_s for each in rounds)),
+        "throughput_ratio": round(median(ratios), 2) if ratios else None,
         "megabytes": round(megabytes),
-        "memory_ratio": round(megabytes / peak_megabytes, 2) if peak else None,
-        "light_p99_ms": round(1000 * latencies_s[math.ceil(0.99 * len(latencies_s)) - 1]),
+        "memory_ratio": round(megabytes / peak_megabytes, 2) if ratios else None,
+        "light_p99_ms": max(_p99_ms(each.light.latencies_s or [seconds]) for each in rounds),
         **{event: round(number) for event, number in events.items()},
-        **nodes.audit(acknowledged + heavy.acknowledged + light.acknowledged),
-        "dropped_silently": max(
-            0, sum(datagrams) + heavy.datagrams - nodes.syslog_total(_STORED, _DROPPED)
-        ),
-        "disconnects": heavy.disconnects,
-        "errors": dict(heavy.errors + light.errors),
+        **nodes.audit(sum((tally.acknowledged for tally in tallies), Counter())),
+        "dropped_silently": max(0, datagrams - nodes.syslog_total(_STORED, _DROPPED)),
+        "disconnects": sum(each.heavy.disconnects for each in rounds),
+        "errors": dict(sum((tally.errors for tally in overloaded), Counter())),
     }
+
+
+def _p99_ms(latencies_s: list[float]) -> int:
+    return round(1000 * sorted(latencies_s)[math.ceil(0.99 * len(latencies_s)) - 1])
 
 
 def broken_promises(row: dict[str, Any], *, timing: bool) -> list[str]:
@@ -138,7 +161,9 @@ def main() -> int:
     names = (os.environ.get("ONLY") or ",".join(known)).split(",")
     if unknown := set(names) - set(known):
         sys.exit(f"ONLY: unknown {', '.join(sorted(unknown))}; known: {', '.join(known)}")
-    senders, seconds = integer("SENDERS", 30), integer("SECONDS", 60)
+    senders, seconds, repeat = integer("SENDERS", 30), integer("SECONDS", 20), integer("REPEAT", 3)
+    if repeat < 1:
+        sys.exit("REPEAT must be at least 1")
     timing, rows = os.environ.get("JUDGE") != "safety", []
     with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as processes:
         # Start both processes now. Under load, the light client's process would start late.
@@ -150,7 +175,7 @@ def main() -> int:
                     observed(Path(folder), count) as nodes,
                     nodes.members(),
                 ):
-                    row = measure(nodes, processes, name, senders, seconds)
+                    row = measure(nodes, processes, name, senders, seconds, repeat)
                 row = {"workload": name, "nodes": count, **row}
                 rows.append(row | {"broken": broken_promises(row, timing=timing)})
                 progress(" ".join(f"{key}={value}" for key, value in rows[-1].items()))
