@@ -70,7 +70,7 @@ def test_a_time_is_kept_if_its_nanoseconds_fit_into_63_bits(send, stated, addres
     assert stored_times_ms(send, address, tmp_path, stated) == [seconds_of(stated) * 1000]
 
 
-@pytest.mark.parametrize("send", [upload, ship, export, export_to_loki])
+@pytest.mark.parametrize("send", [upload, ship, export_to_loki])
 def test_a_later_time_is_replaced_by_that_of_the_arrival(send, address, tmp_path):
     [time_ms] = stored_times_ms(send, address, tmp_path, "2262-04-11T23:47:17Z")
     assert time_ms == pytest.approx(time.time() * 1000, abs=3_600_000)

@@ -13,8 +13,8 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from millstream_server.logs.formats.text import with_plain_spaces
 
 SECOND_NS = 1_000_000_000
-#: No way of sending logs gives a line this time (in April 2262) or a later one. It is a misread or
-#: negative number, and Loki's API, which has signed 64-bit times, could not select the line.
+#: A line that states this time (in April 2262) or a later one has a misread or negative number.
+#: Loki's API, which has signed 64-bit times, could not select the line.
 TIME_END_NS = 2**63
 #: The plausible values of a protocol's field for nanoseconds. A current time in a larger unit falls
 #: in early 1970, where retention would delete the line.

@@ -41,14 +41,16 @@ from millstream_server.logs.ingestion.otlp.spans import (
 
 # For fewer records, setting up columns costs more than it saves.
 _COLUMN_RECORDS_MIN = 16
+# OTLP's times are unsigned, so every later time is kept.
+_TIME_NS_MIN = SENT_TIMES_NS.start
 _NS_PER_MS = 10**6
 _UNIT_WARNING = (
-    "a record has a time in 1970 or after April 2262, so it is stored with the time at which it "
-    "was observed or received: timeUnixNano and observedTimeUnixNano must be in nanoseconds"
+    "a record has a time in 1970, so it is stored with the time at which it was observed or "
+    "received: timeUnixNano and observedTimeUnixNano must be in nanoseconds"
 )
 _SPAN_UNIT_WARNING = (
-    "a span has no start, or a start in 1970 or after April 2262, so it is stored with the time "
-    "at which it was received: startTimeUnixNano and endTimeUnixNano must be in nanoseconds"
+    "a span has no start, or a start in 1970, so it is stored with the time at which it was "
+    "received: startTimeUnixNano and endTimeUnixNano must be in nanoseconds"
 )
 
 _Record = TypeVar("_Record")
@@ -112,7 +114,7 @@ def convert_spans(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRec
     starts_ns = start_times_ns(decoded.spans)
     scopes = [records.scope for records in piece]
     lines = span_lines(decoded, starts_ns, scopes, counts) if starts_ns else []
-    timestamps_ms = [ns // _NS_PER_MS if ns in SENT_TIMES_NS else None for ns in starts_ns]
+    timestamps_ms = [ns // _NS_PER_MS if ns >= _TIME_NS_MIN else None for ns in starts_ns]
     if None in timestamps_ms:
         result.warnings.add(_SPAN_UNIT_WARNING)
     _add_scopes(lines, timestamps_ms, counts, result)
@@ -226,7 +228,7 @@ def _timestamps_ms(columns: RecordColumns, result: ConvertedRecords) -> list[int
     times_ns = times_or_observed_ns(columns)
     if not any(times_ns):
         return [None] * len(columns.bodies)
-    if min(times_ns) in SENT_TIMES_NS and max(times_ns) in SENT_TIMES_NS:
+    if min(times_ns) >= _TIME_NS_MIN:
         result.is_unique |= any(map(mod, times_ns, repeat(_NS_PER_MS)))
         return list(map(floordiv, times_ns, repeat(_NS_PER_MS)))
     all_observed_ns = columns.observed_time_unix_nano or [0] * len(times_ns)
@@ -235,10 +237,11 @@ def _timestamps_ms(columns: RecordColumns, result: ConvertedRecords) -> list[int
 
 def _timestamp_ms(time_ns: int, observed_ns: int, result: ConvertedRecords) -> int | None:
     time_ns = time_ns or observed_ns
-    if time_ns and time_ns not in SENT_TIMES_NS:
+    if 0 < time_ns < _TIME_NS_MIN:
+        # No search of recent lines would find the line, and retention would delete it.
         result.warnings.add(_UNIT_WARNING)
         time_ns = observed_ns
-    if time_ns not in SENT_TIMES_NS:
+    if time_ns < _TIME_NS_MIN:
         return None
     result.is_unique |= time_ns % _NS_PER_MS != 0
     return time_ns // _NS_PER_MS

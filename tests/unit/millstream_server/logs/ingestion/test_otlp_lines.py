@@ -204,7 +204,7 @@ def expected_line(resource, scope, record, bytes_max):
 
 def expected_timestamp_ms(record):
     times_ns = (record.time_unix_nano, record.observed_time_unix_nano)
-    return next((time_ns // 10**6 for time_ns in times_ns if 10**16 <= time_ns < 2**63), None)
+    return next((time_ns // 10**6 for time_ns in times_ns if time_ns >= 10**16), None)
 
 
 class CollectingWriter:
@@ -263,7 +263,7 @@ async def test_random_exports_have_the_lines_of_the_reference(first_seed):
         assert writer.rejected == len(records) - len(valid), seed
         times_ns = [record.time_unix_nano or record.observed_time_unix_nano for *_, record in valid]
         has_warning = "must be in nanoseconds" in response.partial_success.error_message
-        assert has_warning == any(0 < ns < 10**16 or ns >= 2**63 for ns in times_ns), seed
+        assert has_warning == any(0 < time_ns < 10**16 for time_ns in times_ns), seed
 
 
 @pytest.mark.parametrize(

@@ -197,7 +197,7 @@ async def test_random_spans_keep_every_field_in_both_encodings(first_seed):
         ], seed
         starts_ns = [span.start_time_unix_nano or span.end_time_unix_nano for *_, span in spans]
         assert [timestamp_ms for _, timestamp_ms in lines] == [
-            start_ns // 10**6 if 10**16 <= start_ns < 2**63 else None for start_ns in starts_ns
+            start_ns // 10**6 if start_ns >= 10**16 else None for start_ns in starts_ns
         ], seed
         assert await stored(JsonExport(TRACES, as_json(request)).take_request()) == lines, seed
 
