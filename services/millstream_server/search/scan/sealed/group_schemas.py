@@ -140,10 +140,11 @@ class GroupSchemas:
         key can be decoded, so keys matter only to a scan that reads them."""
         if number in self._examination.plain_groups:
             return True
-        needs_keys = self._examination.reads_keys or not self.schemas.is_empty
-        return self._has_only_keys(number) and not (
-            needs_keys and self._file.groups[number].has_keys
-        )
+        if not self._has_only_keys(number):
+            return False
+        if not self._file.groups[number].has_keys:  # Logs must not need the registry.
+            return True
+        return not self._examination.reads_keys and self.schemas.is_empty
 
     def _has_only_keys(self, number: int) -> bool:
         """True if nothing but a key can name a schema."""
