@@ -102,6 +102,7 @@ def measure(
         count, rate = _LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE
     light_name = "http-lines" if workload.is_syslog else name
     rounds: list[_Round] = []
+    rates = [each for each, _, _ in tried]
     for number in range(repeat):
         [(heavy, reached), (light, _)], megabytes = _run_together(
             nodes,
@@ -111,7 +112,8 @@ def measure(
                 light_name, f"light{number}", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True
             ),
         )
-        after = at_full_speed(f"after{number}", peak_depth)[0] if peak else 0.0
+        after = at_full_speed(f"after{number}", peak_depth)[0] if tried else 0.0
+        rates += (reached, after) if tried else (reached,)
         rounds.append(_Round(heavy, light, reached, (peak + after) / 2, megabytes))
         peak = after
     events = nodes.events()
@@ -126,6 +128,7 @@ def measure(
         "offered_per_s": round(count * rate),
         "reached_per_s": round(median(each.reached_per_s for each in rounds)),
         "throughput_ratio": round(median(ratios), 2) if ratios else None,
+        "phases_without_service": rates.count(0),
         "megabytes": round(megabytes),
         "memory_ratio": round(megabytes / peak_megabytes, 2) if ratios else None,
         "light_p99_ms": max(_p99_ms(each.light.latencies_s or [seconds]) for each in rounds),
@@ -145,8 +148,8 @@ def broken_promises(row: dict[str, Any], *, timing: bool) -> list[str]:
     broken = [f"{name} is {row[name]}" for name in _NEVER if row[name]]
     # An overloaded node may reject a call before starting it, which is safe to retry.
     broken += [f"a client got {error}" for error in row["errors"] if error != "UNAVAILABLE"]
-    if not row["reached_per_s"]:
-        broken.append("no request was served")
+    if row["phases_without_service"]:
+        broken.append("a phase served no request")
     if timing and row["light_p99_ms"] >= 1000:
         broken.append("the light client's p99 is not below one second")
     if timing and row["peak_per_s"] and row["throughput_ratio"] < 0.8:
