@@ -121,7 +121,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | An OTLP export | {_size(EXPORT_BYTES_MAX)} and {EXPORT_RECORDS_MAX:,} records |
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
 | A request to `/v1/lines` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
-| A log line's own time | Until {datetime.fromtimestamp(TIME_END_NS // 10**9, UTC):%Y-%m-%d}. `ship`, `/v1/lines` and `/otlp/v1/logs` treat a later time as missing, Loki's push API rejects it, and OTLP keeps it. [Syslog](#syslog) has a narrower range. |
+| A log line's own time | Until {datetime.fromtimestamp(TIME_END_NS // 10**9, UTC):%Y-%m-%d}. `ship`, `/v1/lines` and Loki's route `/otlp/v1/logs` treat a later time as missing, and Loki's push API rejects it. OTLP over gRPC or `/v1/logs` keeps it. [Syslog](#syslog) has a narrower range. |
 | A JSON line whose time `ship` and `/v1/lines` find in any member | {_size(JSON_LINE_BYTES_MAX)}. In a longer line, the time must be within the first {LEADING_CHARS_MAX:,} characters. |
 | Requests whose retries a broker recognizes | those of the last {REMEMBERED_MS // 60_000} minutes, up to about {REQUESTS_MAX:,} pushes and as many OTLP exports |
 | A request to `/loki/api/v1/push`, `/api/prom/push` or `/otlp/v1/logs` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
