@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import Any
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import Booleans
@@ -30,22 +30,6 @@ _ENTRY_BYTES = 512
 _KEY_BYTES = 64
 
 
-class Examination(NamedTuple):
-    """Determines which row groups of earlier releases a scan must examine."""
-
-    is_erasure: bool = False
-    reads_keys: bool = False
-    #: The row groups in which earlier scans have found no schema.
-    plain_groups: frozenset[int] = frozenset()
-
-    @classmethod
-    def of(cls, task: pb.ScanTask) -> "Examination":
-        """Return the needs of a task."""
-        request = task.request
-        plain_groups = frozenset(task.archived.plain_groups)
-        return cls(request.HasField("erasure"), reads_keys(request), plain_groups)
-
-
 class GroupSchemas:
     """The methods raise RegistryNeeded, and the errors of ``SearchedSegment``."""
 
@@ -55,13 +39,16 @@ class GroupSchemas:
         index: SearchIndex | None,
         cache: LruCache[Any],
         schemas: Schemas,
-        examination: Examination,
+        task: pb.ScanTask,
     ) -> None:
         self.schemas = schemas
         self._file = file
         self._index = index
         self._cache = cache
-        self._examination = examination
+        self._request = task.request
+        self._is_erasure = task.request.HasField("erasure")
+        # The row groups in which earlier scans have found no schema.
+        self._known_plain = frozenset(task.archived.plain_groups)
         self._notes: dict[int, SchemaNote] = {}
         self._is_stale: dict[int, bool] = {}
         #: True if a rewrite of the file would spare later scans from decoding or examining rows.
@@ -108,9 +95,7 @@ class GroupSchemas:
         note = self._known_note(number)
         if note is WITHOUT_SCHEMAS:
             return False
-        if note is None or self.is_stale(number):
-            return True
-        return self._examination.is_erasure and note.has_text
+        return note is None or self.is_stale(number) or (self._is_erasure and note.has_text)
 
     def has_unreadable(self, number: int, *, needs_keys: bool) -> bool:
         """True if a row group is known to have had unreadable records when it was sealed. With
@@ -138,17 +123,21 @@ class GroupSchemas:
     def _is_cleared(self, number: int) -> bool:
         """True if a row group without a note needs no examination. While the registry is empty, no
         key can be decoded, so keys matter only to a scan that reads them."""
-        if number in self._examination.plain_groups:
+        if number in self._known_plain:
             return True
         if not self._has_only_keys(number):
             return False
         if not self._file.groups[number].has_keys:  # Logs must not need the registry.
             return True
-        return not self._examination.reads_keys and self.schemas.is_empty
+        return not self._reads_keys and self.schemas.is_empty
 
     def _has_only_keys(self, number: int) -> bool:
         """True if nothing but a key can name a schema."""
         return self._file.groups[number].schemas is None and not self._may_name_schemas[number]
+
+    @cached_property
+    def _reads_keys(self) -> bool:
+        return reads_keys(self._request)
 
     @cached_property
     def _may_name_schemas(self) -> Booleans:

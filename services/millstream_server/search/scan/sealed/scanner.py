@@ -22,7 +22,6 @@ from millstream_server.search.scan.messages import (
     used_schemas,
 )
 from millstream_server.search.scan.scan import pausing_scan
-from millstream_server.search.scan.sealed.group_schemas import Examination
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from millstream_server.search.scan.sealed.source import SealedRecordSource
@@ -81,9 +80,7 @@ class SealedScanner:
             raise UnreadableError(str(error)) from error
         request = task.request
         parsers = ParserSet.decode(request.parsers)
-        segment = SearchedSegment(
-            file, index, self._segments, parsers, schemas, Examination.of(task)
-        )
+        segment = SearchedSegment(file, index, self._segments, parsers, schemas, task)
         response = yield from _scan_segment(segment, self._blocks, request, is_late, cutoff)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(

@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 import numpy as np
 import pyarrow as pa
 
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
 from millstream_server.logs.columns.cells import IRREGULAR, Booleans
 from millstream_server.logs.columns.header_sets import HeaderSets
@@ -93,7 +94,7 @@ from millstream_server.search.scan.sealed.filter_literals import (
     text_lookup,
     widening_rules,
 )
-from millstream_server.search.scan.sealed.group_schemas import Examination, GroupSchemas
+from millstream_server.search.scan.sealed.group_schemas import GroupSchemas
 from millstream_server.search.scan.sealed.read_ahead import ReadAhead
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.sealed.cached import NotCachedError
@@ -133,7 +134,7 @@ class SearchedSegment:
         cache: SegmentCache,
         parsers: ParserSet = NO_PARSERS,
         schemas: Schemas = NO_SCHEMAS,
-        examination: Examination = Examination(),  # noqa: B008 - it is immutable
+        task: pb.ScanTask = pb.ScanTask(),  # noqa: B008 - it is only read
     ) -> None:
         self.parsers = parsers
         self._file = file
@@ -159,7 +160,7 @@ class SearchedSegment:
         self._is_outdated = (
             self._index is None or self._index.is_outdated or parser.version != PARSER_VERSION
         )
-        self.schemas = GroupSchemas(file, self._index, cache.summaries, schemas, examination)
+        self.schemas = GroupSchemas(file, self._index, cache.summaries, schemas, task)
 
     @property
     def needs_refresh(self) -> bool:
