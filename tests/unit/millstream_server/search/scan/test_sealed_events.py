@@ -191,7 +191,7 @@ async def test_old_text_with_a_schema_is_reported_although_no_summary_shows_it(
     old_format, stored, tmp_path
 ):
     shop = Shop()
-    values = [shop.note({"customer": "somebody"}), HUGE]
+    values = [shop.note({"customer": "customer1"}), HUGE]
     batches = [stored_batch([(n, NOW_MS, None, each, []) for n, each in enumerate(values)])]
     log = sealed(stored, tmp_path, shop, batches, old_format=old_format, group_bytes=10**6)
     shop.registry = shop.states[0]
@@ -201,7 +201,7 @@ async def test_old_text_with_a_schema_is_reported_although_no_summary_shows_it(
 @pytest.mark.parametrize("count", [{"fields": ["key"]}, {"statistics": ["distinct(@key.id)"]}])
 async def test_a_count_of_old_keys_reports_those_with_a_schema(count, tmp_path):
     shop = Shop()
-    records = [(0, NOW_MS, shop.note({"customer": "somebody"}), b"some line", [])]
+    records = [(0, NOW_MS, shop.note({"customer": "customer1"}), b"some line", [])]
     log = sealed(SealedLog, tmp_path, shop, [stored_batch(records)], old_format=4)
     shop.registry = shop.states[0]
     assert unreadable_in(await assert_alike(log, "", count=count))

@@ -1,4 +1,4 @@
-"""What the syslog ports do with more input than the node can store."""
+"""The syslog ports under more input than the node can store."""
 
 import asyncio
 import socket
