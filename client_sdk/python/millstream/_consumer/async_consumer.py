@@ -457,7 +457,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
                 break
             decoded = None
             try:
-                decoded = self._tables.decode(batch)
+                decoded = self._take_in_session(partial(self._tables.decode, batch))
             finally:
                 if decoded is None:
                     self._core.undo_poll()
@@ -500,9 +500,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
                 # Denials recur, so a call that has collected records returns them first.
                 if core.denials.pending and not (waited and take_rest):
                     raise core.denials.take()
-                taken = take()
-                if core.has_effects:
-                    self._pump()
+                taken = self._take_in_session(take)
                 if taken is not None:
                     return taken
                 failure = core.failure()
@@ -510,9 +508,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
                 is_overdue = left_ms is not None and left_ms <= 0
                 is_denied = take_rest is not None and bool(core.denials.pending)
                 if failure is not None or is_overdue or is_denied:
-                    taken = None if take_rest is None else take_rest()
-                    if core.has_effects:
-                        self._pump()
+                    taken = None if take_rest is None else self._take_in_session(take_rest)
                     if taken is None and is_denied:
                         raise core.denials.take()
                     if taken is None and failure is not None:
@@ -528,6 +524,19 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
             core.end_poll(now_ms)
             if waited:  # Other tasks ran during the wait, so the next poll need not yield.
                 self._yield_at_ms = now_ms + _YIELD_INTERVAL_MS
+
+    def _take_in_session(self, take: Callable[[], T | None]) -> T | None:
+        """Return the result of ``take``, or None if the session has expired in the meantime.
+
+        A deserializer or an import may block the loop, and with it the heartbeats, for any time.
+        """
+        core = self._core
+        taken = take()
+        if taken is not None and core.withhold_if_expired(self._now_ms()):
+            taken = None
+        if core.has_effects:
+            self._pump()
+        return taken
 
     async def _connect_within(self, timeout_ms: int | None) -> bool:
         """Connect for a poll. Returns False if the poll's timeout expires first."""

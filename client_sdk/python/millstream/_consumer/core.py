@@ -608,6 +608,15 @@ class ConsumerCore:
         self.group.check_session(now_ms)
         self._drain_group(now_ms)
 
+    def withhold_if_expired(self, now_ms: int) -> bool:
+        """Take back the records of this poll if the session has expired, and return True if so."""
+        if not self.group.has_expired(now_ms):
+            return False
+        self.undo_poll()
+        self.group.check_session(now_ms)
+        self._drain_group(now_ms)
+        return True
+
     def commit_processed(self, names: Iterable[TopicPartition], now_ms: int) -> None:
         """Auto-commit the processed records of these partitions."""
         self.auto_commit.commit_now(names, self._is_member, now_ms)

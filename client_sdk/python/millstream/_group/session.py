@@ -264,12 +264,16 @@ class GroupSession:
 
         This maintains invariant 25 (one owner per partition).
         """
-        end_ms = self.session_end_ms
-        if end_ms is not None and now_ms >= end_ms:
+        if self.has_expired(now_ms):
             self._lose(UnknownMemberError("the group session timed out"))
             self._lease.end()
             if self.state in (GroupState.JOINED, GroupState.JOINING):
                 self._reconnect(now_ms)
+
+    def has_expired(self, now_ms: int) -> bool:
+        """True if the member has a session that has expired by the local clock."""
+        end_ms = self._lease.end_ms
+        return end_ms is not None and now_ms >= end_ms
 
     @property
     def poll_due_ms(self) -> int | None:

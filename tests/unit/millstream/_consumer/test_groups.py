@@ -4,7 +4,9 @@ import asyncio
 
 import pytest
 
+from millstream._client.clock import SystemClock
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
+from millstream._consumer import delivery
 from millstream._consumer.subscription import RebalanceListener
 from millstream._errors import MillstreamError
 from millstream._fetch.records import ConsumerRecord
@@ -212,6 +214,46 @@ async def test_nothing_of_a_lost_partition_is_delivered() -> None:
                 assert handed == 3
                 # Nothing was committed, so the new ownership begins at the first record.
                 assert (await reader.getone()).offset == 0
+
+
+class StallingClock(SystemClock):
+    """Jumps beyond the session timeout once, as if a slow call had blocked the event loop."""
+
+    stalled_ms = 0
+
+    def monotonic_ms(self) -> int:
+        return super().monotonic_ms() + self.stalled_ms
+
+    def stall(self, result):
+        self.stalled_ms = 50_000
+        return result
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda reader: reader.getone(),
+        lambda reader: anext(aiter(reader)),
+        lambda reader: reader.getmany(timeout_ms=None),
+        lambda reader: reader.consume(2),
+        lambda reader: reader.consume(1_000, 0.05),
+        lambda reader: reader.consume_arrow(),
+    ],
+)
+async def test_records_are_withheld_if_the_session_expires_while_they_are_decoded(
+    call, monkeypatch
+) -> None:
+    clock, journal = StallingClock(), Journal()
+    decode = delivery.decode_to_arrow
+    monkeypatch.setattr(delivery, "decode_to_arrow", lambda *a, **k: clock.stall(decode(*a, **k)))
+    async with cluster(1) as broker:
+        fill(broker)
+        config = {"group_id": "g", "clock": clock, "value_deserializer": clock.stall}
+        async with consumer(broker, **config) as reader, asyncio.timeout(20):
+            reader.subscribe(["logs"], listener=journal)
+            while not await call(reader):
+                pass
+            assert journal.told == [("assign", [0]), ("lost", [0]), ("assign", [0])]
 
 
 async def test_heartbeats_go_on_while_the_application_works_between_polls() -> None:
