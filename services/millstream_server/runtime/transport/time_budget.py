@@ -17,6 +17,7 @@ from collections.abc import Callable
 from itertools import count
 
 from millstream_server.runtime.system.even_spread import spread_fraction
+from millstream_server.runtime.system.work_time import thread_work_time
 
 Job = Callable[[], object]
 
@@ -38,13 +39,15 @@ _CREDIT_S = 0.010
 # Even with the largest spread, the credit makes up for this wait. A client that expects too much
 # time therefore keeps its fair share.
 _EXPECTED_S_MAX = _CREDIT_S / 1.5
-# A client is charged no more than this for one quantum, which may have included a garbage
-# collection.
+# A client is charged no more than this for one quantum, which may have included work for all
+# clients, such as an import.
 _CHARGE_S_MAX = 0.005
-# A client with a single job is charged only this fraction of its time. It sends one request at a
-# time, so to get a similar latency it needs a larger share than clients that keep many requests in
-# flight.
+# A client with a single job at a time is charged only this fraction, unless the job keeps it busy
+# for turn after turn. It sends one request at a time, so to get a similar latency it needs a larger
+# share than clients that keep many requests in flight.
 _SINGLE_JOB_PART = 0.25
+# The weight of each turn in the average at which new shares start.
+_AVERAGE_WEIGHT = 1 / 16
 
 
 class _FairQueue:
@@ -52,8 +55,11 @@ class _FairQueue:
 
     def __init__(self) -> None:
         self.heap: list[tuple[float, int, Share]] = []
-        # The used time of the share that was served last.
+        # The highest used time of a share that was served.
         self.used_s = 0.0
+        # The moving average of the served shares' used time. It is lower after a share was served
+        # early, because all others were waiting for a sync.
+        self.average_s = 0.0
         self._arrivals = count()
         self._shares = count()
 
@@ -72,6 +78,7 @@ class _FairQueue:
     def pop(self) -> "Share":
         _, _, share = heapq.heappop(self.heap)
         self.used_s = max(self.used_s, share.used_s)
+        self.average_s += _AVERAGE_WEIGHT * (share.used_s - self.average_s)
         return share
 
 
@@ -81,10 +88,11 @@ class TimeBudget:
     def __init__(
         self,
         timer: Callable[[], float] = time.perf_counter,
-        processor_timer: Callable[[], float] = time.thread_time,
+        processor_timer: Callable[[], float] = thread_work_time,
     ) -> None:
         """``timer`` limits the length of a round. Clients are charged by ``processor_timer``, so
-        that they do not pay for time in which another thread or process ran."""
+        that they do not pay for time in which another thread, another process or the garbage
+        collector ran. Among 300 busy clients, each millisecond too much is a wait of a second."""
         self._timer = timer
         self._processor_timer = processor_timer
         self._urgent = _FairQueue()
@@ -153,20 +161,21 @@ class TimeBudget:
 
     def _run_turn(self, queue: _FairQueue, now_s: float) -> None:
         """Run the jobs of one client for a quantum, so that its responses share one write."""
-        share, job_count = queue.pop(), 0
+        share, job_count, is_single = queue.pop(), 0, True
         self._deadline_s = now_s + _QUANTUM_S
         began_s = self._processor_timer()
         while not job_count or (share.has_jobs and not self.time_is_up()):
             job_count += 1
+            job = share.take_job()
+            is_single = is_single and not share.has_jobs
             try:
-                share.take_job()()
+                job()
             except Exception as error:  # noqa: BLE001 - the other clients must still be served
                 report = {"message": "the work for a client failed", "exception": error}
                 asyncio.get_running_loop().call_exception_handler(report)
         self._deadline_s = None
         took_s = min(self._processor_timer() - began_s, _CHARGE_S_MAX)
-        is_single = job_count == 1 and not share.has_jobs
-        share.turn_ended(_SINGLE_JOB_PART * took_s if is_single else took_s)
+        share.turn_ended(took_s, is_single=is_single)
 
     def _end_round(self, now_s: float, end_s: float) -> None:
         if self._overloaded_at_s is not None:
@@ -191,12 +200,22 @@ class TimeBudget:
 class Share:
     """One client's part of the budget, and the jobs that wait for it."""
 
-    __slots__ = ("_fair_queue", "_jobs", "_new_jobs", "_queued", "_spread", "budget", "used_s")
+    __slots__ = (
+        "_fair_queue",
+        "_jobs",
+        "_new_jobs",
+        "_queued",
+        "_spread",
+        "_was_idle",
+        "budget",
+        "used_s",
+    )
 
     def __init__(self, budget: TimeBudget, fair_queue: _FairQueue) -> None:
         self.budget = budget
-        # A new client has no credit, or a storm of new connections would starve the others.
-        self.used_s = fair_queue.used_s
+        # A new client starts level with the busy ones. With credit, a storm of new connections
+        # would starve them.
+        self.used_s = fair_queue.average_s
         self._fair_queue = fair_queue
         self._spread = fair_queue.new_spread()
         self._jobs: deque[tuple[Job, bool]] = deque()
@@ -204,6 +223,8 @@ class Share:
         self._new_jobs: deque[Job] = deque()
         # True while the share is in the fair queue, or one of its jobs runs.
         self._queued = False
+        # False if the share still had jobs after its last turn.
+        self._was_idle = True
 
     def run(self, job: Job) -> None:
         """Run a job now if the budget allows it, and otherwise in a round."""
@@ -254,9 +275,12 @@ class Share:
                 self._jobs.append((self._new_jobs[0], True))
         return job
 
-    def turn_ended(self, charge_s: float) -> None:
-        """Charge the time of the jobs that ``take_job`` returned. Called only by ``TimeBudget``."""
-        self.used_s += charge_s
+    def turn_ended(self, took_s: float, *, is_single: bool) -> None:
+        """Charge the time of the jobs that ``take_job`` returned. ``is_single`` means that no job
+        waited for another. Called only by ``TimeBudget``."""
         self._queued = self.has_jobs
+        stays_busy = self._queued and not self._was_idle
+        self.used_s += _SINGLE_JOB_PART * took_s if is_single and not stays_busy else took_s
+        self._was_idle = not self._queued
         if self._queued:
             self._fair_queue.push(self)

@@ -108,6 +108,35 @@ async def test_a_client_with_one_job_at_a_time_is_charged_less(budget):
     assert 4 * single.used_s == pytest.approx(double.used_s)
 
 
+@pytest.mark.parametrize("steps_ms", [(0.4, 0.4), (1.1, 0.1), (0.1, 1.1, 0.1)])
+async def test_a_single_request_is_charged_less_however_its_steps_fall_into_turns(budget, steps_ms):
+    async def request():
+        for ms in steps_ms:
+            await yield_time_slice()
+            budget.spend(ms)
+
+    share = budget.new_share()
+    await start_client_task(share, request())
+    assert 4000 * share.used_s == pytest.approx(sum(steps_ms))
+
+
+async def test_a_new_client_does_not_start_at_a_client_that_was_served_early(budget):
+    ahead, busy = budget.new_share(), [budget.new_share() for _ in range(100)]
+    for _ in range(3):
+        ahead.queue(lambda: budget.spend(4))
+    await until(lambda: not budget.behind)
+    for share in busy * 20:
+        share.queue(lambda: budget.spend(0.5))
+    await until(lambda: budget.now_s > 0.3)
+
+    async def request():
+        return budget.now_s
+
+    # The busy clients need another 0.5 s to use as much time as the first.
+    began_s = budget.now_s
+    assert await start_client_task(budget.new_share(), request()) - began_s < 0.11
+
+
 async def test_work_that_waited_for_its_expected_time_runs_its_steps_together(budget):
     order = []
 
