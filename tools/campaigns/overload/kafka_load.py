@@ -111,23 +111,25 @@ async def metadata(sender: Sender) -> None:
 
 
 async def connections(sender: Sender) -> None:
-    """A new connection for each request."""
-    request = encode_request(18, 0, b"")
+    """A new connection for each request. With asyncio's streams, the senders would need more CPU
+    time than the node."""
+    loop, request = asyncio.get_running_loop(), encode_request(18, 0, b"")
+    host, port = sender.target.kafka_address.split(":")
     while await sender.take(1):
         began_s = time.monotonic()
-        reader, writer = await _connect(sender)
-        try:
+        with socket.socket() as endpoint:
+            endpoint.setblocking(False)
             # Close with a reset, which avoids TIME_WAIT. Otherwise the machine would run out of
             # ports.
-            no_linger = struct.pack("ii", 1, 0)
-            writer.get_extra_info("socket").setsockopt(
-                socket.SOL_SOCKET, socket.SO_LINGER, no_linger
-            )
-            writer.write(request)
-            await _response(reader)
-            sender.succeeded(began_s, None)
-        finally:
-            writer.transport.abort()
+            endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            endpoint.connect_ex((host, int(port)))
+            await loop.sock_sendall(endpoint, request)
+            response = b""
+            while len(response) < 4 + int.from_bytes(response[:4]):
+                if not (data := await loop.sock_recv(endpoint, 4096)):
+                    raise ConnectionError("the node closed the connection")
+                response += data
+        sender.succeeded(began_s, None)
 
 
 async def librdkafka(sender: Sender) -> None:
