@@ -79,6 +79,8 @@ def _run_together(
         rate = (nodes.syslog_total(_STORED) - stored_before) / (time.monotonic() - began_s)
         results[0] = results[0][0], rate
         nodes.wait_for_syslog()
+    else:
+        nodes.wait_for_backlog()
     return results, megabytes
 
 

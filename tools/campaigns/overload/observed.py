@@ -84,6 +84,16 @@ class Observed:
         found = (sample for node in self._nodes for sample in samples(node.admin_port))
         return round(sum(sample.value for sample in found if sample.name in wanted))
 
+    def wait_for_backlog(self) -> None:
+        """Wait until the nodes have handled the requests that the senders left in the sockets."""
+        totals_s = [-1.0]
+
+        def is_idle() -> bool:
+            totals_s.append(self.events()["overloaded_s"])
+            return totals_s[-1] == totals_s[-2]
+
+        wait_until(is_idle, "the backlog of requests", pause_s=0.5, timeout_s=_BACKLOG_S)
+
     def wait_for_syslog(self) -> None:
         """Wait until the nodes have stored or dropped everything that syslog senders have sent."""
         wait_until(
