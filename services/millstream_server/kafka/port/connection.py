@@ -82,6 +82,9 @@ _DEFERRED_BYTES_MAX = 4096
 # A connection's requests count against the memory limits only if their total size is at least this.
 # A smaller amount is negligible compared with the memory that the connection itself uses.
 _COUNTED_BYTES_MIN = 1024
+# An estimate of the CPU time for the requests that have arrived, assuming that they are small. On
+# an overloaded node, a connection with a single request thus runs before those with a backlog.
+_EXPECTED_S_PER_BYTE = 4e-7
 
 
 class Port(Protocol):
@@ -324,7 +327,8 @@ class Connection(asyncio.BufferedProtocol):
         in the middle of a replica's work."""
         if not self._has_turn:
             self._has_turn = True
-            self.share.run_soon(self._take_turn)
+            expected_s = _EXPECTED_S_PER_BYTE * self._frames.held_bytes
+            self.share.run_soon(self._take_turn, expected_s)
 
     def _take_turn(self) -> None:
         self._has_turn = True

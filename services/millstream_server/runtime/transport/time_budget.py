@@ -236,10 +236,10 @@ class Share:
         finally:
             self.budget.leave()
 
-    def run_soon(self, job: Job) -> None:
-        """Run a job as ``run`` does, but never within this call."""
+    def run_soon(self, job: Job, expected_s: float = 0.0) -> None:
+        """Run a job as ``run`` does, but never within this call. See ``queue`` for the time."""
         if self.budget.behind:
-            self.queue(job)
+            self.queue(job, expected_s=expected_s)
         else:
             asyncio.get_running_loop().call_soon(self.run, job)
 

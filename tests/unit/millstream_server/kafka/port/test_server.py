@@ -371,6 +371,23 @@ async def test_a_server_that_is_behind_pauses_only_for_several_requests(open_por
     assert connection._transport.is_reading() == reading
 
 
+async def test_a_single_request_goes_before_a_backlog_while_the_server_is_behind(open_port):
+    budget = ManualBudget()
+    port = open_port(budget=budget)
+    for count in (1, 2):
+        await port.send(produced(1))
+        await port.begun(count)
+    busy, light = (exchange.connection for exchange in port.exchanges)
+    for exchange in port.exchanges:
+        exchange.answer(produce.ProduceResponse())
+    await port.begun(2)
+    budget.fall_behind()
+    for connection, data in ((busy, produced(100)), (light, produced(1))):
+        connection.get_buffer(-1)[: len(data)] = data
+        connection.buffer_updated(len(data))
+    assert [exchange.connection for exchange in (await port.begun(4))[2:]] == [light, busy]
+
+
 async def test_a_heartbeat_does_not_wait_for_busy_clients(open_port):
     budget = ManualBudget()
     port = open_port(budget=budget)
