@@ -44,17 +44,18 @@ class Server(grpc.aio.Server):
         limits: Limits | None = None,
         *,
         streams_max: int = 1_000,
-        held_bytes_max: int = 512 * 1024 * 1024,
+        held_bytes_max: int = 384 * 1024 * 1024,
         on_refused: Callable[[str, str], None] = lambda peer, reason: None,
         web: Web | None = None,
         budget: TimeBudget | None = None,
         priority_of: PriorityOf = lambda call: Priority.ORDINARY,
     ) -> None:
         """``streams_max`` limits the streams of each connection. ``held_bytes_max`` limits the
-        unread data that all connections together may buffer. ``on_refused`` is called with the
-        client's address and the reason when a connection is rejected or closed because of invalid
-        input. Without ``web``, only gRPC is served. Pass a ``budget`` to share it with the other
-        ports of the process."""
+        unread data that all connections together may buffer. Large messages need twice as much
+        memory if they become complete together. ``on_refused`` is called with the client's address
+        and the reason when a connection is rejected or closed because of invalid input. Without
+        ``web``, only gRPC is served. Pass a ``budget`` to share it with the other ports of the
+        process."""
         self._budget = budget or TimeBudget()
         self._priority_of = priority_of
         self._web = web
