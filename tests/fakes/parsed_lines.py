@@ -5,12 +5,12 @@ import json
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_metadata.catalog import Catalog
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
-from millstream_server.cluster.topic_parsers import encode_rule
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.parsers.definitions.definition import rule_of
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
+from millstream_server.logs.parsers.topic_parsers import encode_rule
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, odd_lines, odd_query
 from tests.fakes.sealed_files import Batches

@@ -8,7 +8,7 @@ from structlog.testing import CapturingLogger
 from millstream import Admin, Parser, PermissionDeniedError, UnknownResourceError
 from millstream.v1.broker_service_pb2 import PublishRequest
 from millstream_server.cli.main import main
-from millstream_server.cluster.topic_parsers import decode_rule
+from millstream_server.logs.parsers.topic_parsers import decode_rule
 from millstream_server.runtime.rpc import audit
 from tests.security.secured import acl, secured_cluster
 

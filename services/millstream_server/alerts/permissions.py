@@ -11,9 +11,9 @@ from fnmatch import translate
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.alerts.kinds import LINE_KINDS, RuleSelection
 from millstream_server.catalog.permissions import CatalogPermissions
+from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, ResourceType
 from millstream_server.runtime.text.topic_patterns import ALL_TOPICS
-from millstream_server.search.gather.scope import names_topic
 
 _ALL_GROUPS = "*"
 

@@ -7,8 +7,8 @@ from contextlib import contextmanager, nullcontext
 
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.gather.scope import Scope, names_topic
 
 NAME_LENGTH_MAX = 100
 _NAME = rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{NAME_LENGTH_MAX - 1}}}"

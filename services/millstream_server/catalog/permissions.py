@@ -9,11 +9,11 @@ from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.principals import ANONYMOUS, NO_GROUPS, principal_text
 from millstream_metadata.security_state import USER_PREFIX
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, ResourceType
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.text.topic_patterns import ALL_TOPICS, LOG_TOPICS
-from millstream_server.search.gather.scope import Scope
 
 _READ_TOPIC = pb.ACL_OPERATION_READ, pb.ACL_RESOURCE_TYPE_TOPIC
 _ALTER_CLUSTER = pb.ACL_OPERATION_ALTER, pb.ACL_RESOURCE_TYPE_CLUSTER, ""

@@ -16,9 +16,9 @@ from millstream_metadata.security.acls import resource_text
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.catalog.store import CatalogStore
+from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.gather.scope import Scope, names_topic
 
 
 class TopicItemPermissions:

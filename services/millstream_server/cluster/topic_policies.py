@@ -4,8 +4,7 @@ from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
-from millstream_server.cluster.topic_parsers import selects
-from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.runtime.text.log_topics import LogTopics, selects
 
 
 def policies_of(image: Image, topic: TopicState, log_topics: LogTopics) -> list[PolicyRecord]:

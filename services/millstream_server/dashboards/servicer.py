@@ -9,13 +9,13 @@ from millstream_metadata.metadata_version import DASHBOARDS_VERSION
 from millstream_server.catalog.items import Items, delete_item
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
+from millstream_server.cluster.topic_scope import ENTRIES_MAX, names_topic
 from millstream_server.dashboards.overview import OVERVIEW_NAME, overview
 from millstream_server.dashboards.validation import check_dashboards
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 
 
 class _Dashboards(Items[pb.Dashboard, pb.Dashboard]):

@@ -12,7 +12,7 @@ from millstream_metadata.backups import unreported_brokers
 from millstream_metadata.image import ALERT_STATE_TOPIC, ERASURES_TOPIC, Image
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_protocol.v1.broker_erasure_service_pb2 import DescribeErasingResponse
-from millstream_server.erasure.follow_ups import follow_up_id
+from millstream_server.cluster.erasures.follow_ups import follow_up_id
 
 _Brokers = Mapping[int, DescribeErasingResponse | None]
 _DOWN = "it is down, and continues when it returns"

@@ -4,8 +4,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Callable, Mapping
-from functools import cache
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from prometheus_client import CollectorRegistry
 
@@ -34,10 +33,6 @@ from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Files, MachineClock
-
-if TYPE_CHECKING:
-    from millstream_server.archive.store.interface import ObjectStore
-    from millstream_server.metadata.backup_import import BackupImport
 
 # Interval at which ``wait_until_voting`` checks.
 _POLL_S = 0.05
@@ -109,7 +104,6 @@ class MetadataApp:
         metrics: CollectorRegistry,
         probe: ReconnectProbe | None = None,
         dial: Dial = dial_plaintext,
-        restore_store: "ObjectStore | None" = None,
     ) -> None:
         """Starts nothing. Raises ValueError for a bad configuration."""
         config.validate()
@@ -152,16 +146,6 @@ class MetadataApp:
         self._version_upgrade = VersionUpgrade(
             self.controller, replicated, config.metadata_version_check_interval_ms
         )
-
-        @cache
-        def importer() -> "BackupImport":
-            from millstream_server.metadata.backup_import import BackupImport
-
-            return BackupImport(self.controller, config, clock, restore_store)
-
-        self.controller.import_backup = lambda request: importer().request(request)
-        if config.restore.url:
-            importer()
         self._servicer = ControllerServicer(
             self.controller,
             self.liveness,

@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC, Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
+from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE, AlertEvaluator
 from millstream_server.alerts.serving.saved_searches import (
@@ -70,14 +71,14 @@ from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
-from millstream_server.cluster.topic_parsers import rules_for
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.dashboards.servicer import DASHBOARD_SERVICE, DashboardServicer
 from millstream_server.erasure.broker.feature import BrokerErasure
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
-from millstream_server.logs.parsers.service.servicer import PARSER_SERVICE, ParserServicer
-from millstream_server.logs.parsers.service.trials import Trials, trial_workers
+from millstream_server.logs.parsers.topic_parsers import rules_for
+from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
+from millstream_server.parsers.trials import Trials, trial_workers
 from millstream_server.policies.broker.feature import BrokerPolicies
 from millstream_server.queues.broker.feature import BrokerQueues
 from millstream_server.records.broker.servicer import RECORD_SERVICE, RecordServicer
@@ -129,6 +130,7 @@ class BrokerApp:
         files: Files,
         random: Random,
         metrics: CollectorRegistry,
+        alerts: AlertConfig | None = None,
         executor: ExecutorFactory | None = None,
         sealed_jobs: Callable[[], SealedJobs] | None = None,
         search_workers: "Workers | None" = None,
@@ -143,6 +145,7 @@ class BrokerApp:
         of ``archive.url``."""
         config.validate()
         self._config = config
+        self._alert_config = alerts or AlertConfig()
         self._identity = identity
         self.path = path
         self._clock = clock
@@ -423,7 +426,7 @@ class BrokerApp:
         self._catalog = CatalogStore(authorizer, self._config.log_topics, self._clock)
         self._evaluation = AlertEvaluator(
             AlertContext(
-                config=self._config.alerts,
+                config=self._alert_config,
                 identity=self._identity,
                 clock=self._clock,
                 random=self._random,

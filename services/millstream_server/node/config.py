@@ -15,6 +15,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validat
 from millstream._units import is_number, unit_of
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX
+from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
@@ -658,7 +659,7 @@ class NodeConfig(BaseModel):
     )
     alerts_interval_ms: int = _key(
         "alerts.interval.ms",
-        _BROKER_DEFAULTS.alerts.interval_ms,
+        AlertConfig().interval_ms,
         "How often alert rules are evaluated. Use the same value on all brokers.",
         ge=100,
         le=60_000,

@@ -436,6 +436,7 @@ class Node:
         dial_others = dial_with(config.node_id, self._certificates.of_node, self._secret)
         dial = dialling_itself_at(listener, config.node_id, dial_others)
         if "metadata" in identity.roles:
+            from millstream_server.backup.metadata.feature import attach_backup_import
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
             from millstream_server.node.joining import keep_asking_for_admission
 
@@ -454,6 +455,7 @@ class Node:
             self._metadata = MetadataApp(
                 metadata_config, identity, quorum, clock=self._clock, dial=dial, **ports
             )
+            attach_backup_import(self._metadata.controller, metadata_config, self._clock)
             ask = partial(
                 keep_asking_for_admission, self._metadata.consensus, owner, dial, self._fail_stop
             )
@@ -476,6 +478,7 @@ class Node:
                 self._folder.log_path,
                 clock=self._cluster_clock,
                 files=self._ballast.broker_files,
+                alerts=settings.alert_config(config),
                 dial=dial,
                 **ports,
             )

@@ -11,8 +11,8 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.broker.monitoring.progress import BackupProgress
+from millstream_server.backup.metadata.backup_import import brokers_needed
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.metadata.backup_import import brokers_needed
 from millstream_server.node.config import NodeConfig
 
 _log = structlog.get_logger()

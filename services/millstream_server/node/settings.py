@@ -300,12 +300,6 @@ def broker_config(
         conversion_workers=max(2, min(_CONVERSION_WORKERS_MAX, processors)),
         search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),
         searches_max=config.search_max_concurrent,
-        alerts=AlertConfig(
-            interval_ms=config.alerts_interval_ms,
-            console_url=_console_url(config),
-            scheme="https" if config.all_listeners[0].has_tls else "http",
-            ca_file=config.alerts_ca_file,
-        ),
         metrics_level=config.metrics_level,
         log_defaults=LogConfig(preallocate_bytes=config.log_preallocate_bytes),
     )
@@ -359,6 +353,16 @@ def _listed_origins(config: NodeConfig) -> tuple[str, ...]:
     if config.console_url:
         return (*config.console_origins, origin_of(config.console_url))
     return config.console_origins
+
+
+def alert_config(config: NodeConfig) -> AlertConfig:
+    """Return a broker's settings for alerts."""
+    return AlertConfig(
+        interval_ms=config.alerts_interval_ms,
+        console_url=_console_url(config),
+        scheme="https" if config.all_listeners[0].has_tls else "http",
+        ca_file=config.alerts_ca_file,
+    )
 
 
 def _console_url(config: NodeConfig) -> str:

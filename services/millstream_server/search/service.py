@@ -9,6 +9,7 @@ from typing import TypeVar
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
@@ -18,8 +19,8 @@ from millstream_server.search.gather.memory import MergeMemory
 from millstream_server.search.gather.position import SearchPosition
 from millstream_server.search.gather.removals import Removals
 from millstream_server.search.gather.request import check_query, starting_position
-from millstream_server.search.gather.scope import Scope
 from millstream_server.search.gather.search import Search
+from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.older_versions.derived_fields import (
     check_derived_fields,
     check_hit_fields,
@@ -141,7 +142,9 @@ class Searches:
         names = [*count.fields, *without_written(request.fields)]
         check_derived_fields(self.metadata_version, request.query, names, count.statistics)
         principal = principal_text(caller.principal)
-        hints += scope.hints(self._routing.image, principal)
+        hints += (
+            Hint(text, is_negated=False) for text in scope.hints(self._routing.image, principal)
+        )
         search = self._search_for(caller)(
             request,
             scope,
@@ -230,7 +233,7 @@ class Searches:
         hints = logs.hints(self._routing.image, principal)
         if not hints:
             return selected.permission_warnings(self._routing.image, principal)
-        return [f"{hint.text} A query needs the permission READ on its topics." for hint in hints]
+        return [f"{hint} A query needs the permission READ on its topics." for hint in hints]
 
     async def _refresh(self) -> None:
         # A pattern must also find a topic that was just created through another node.

@@ -17,6 +17,7 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import ServiceError
+from millstream_server.backup.metadata.feature import attach_backup_import
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.config import ClusterConfig
@@ -515,8 +516,8 @@ class MetadataMachine(Machine):
             metrics=CollectorRegistry(),
             probe=SimReconnectProbe(world, self.host),
             dial=partial(self.dial, process),
-            restore_store=world.archive.connect(process),
         )
+        attach_backup_import(self.app.controller, config, process, world.archive.connect(process))
         self._server = server
         await self.app.open()
         self.app.register(CallTable(server))  # type: ignore[arg-type]

@@ -18,6 +18,7 @@ from millstream_server.alerts.evaluator import dead_letter_reader
 from millstream_server.alerts.serving import validation
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.catalog import limits as catalog
+from millstream_server.cluster import topic_scope
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.transactions import ids
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -57,7 +58,7 @@ from millstream_server.schemas.registry import limits as schemas
 from millstream_server.schemas.rest.schemas import LISTING_BYTES_MAX
 from millstream_server.schemas.serving import jobs as schema_jobs
 from millstream_server.search import list_fields as call
-from millstream_server.search.gather import request, scope
+from millstream_server.search.gather import request
 from millstream_server.search.language import parser
 from millstream_server.search.logql.calls.detected_fields import LINE_LENGTH_MAX
 from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX, SAMPLE_MIB_MAX
@@ -136,7 +137,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Open searches and tails per broker | {node.search_max_concurrent} (`search.max.concurrent`) |
 | A query | {parser._QUERY_LENGTH_MAX:,} characters, {parser._TERMS_MAX} terms and {parser._DEPTH_MAX} levels of nesting |
 | Regular expressions in a query | {parser._PATTERNS_MAX} of {parser._PATTERN_LENGTH_MAX:,} characters each, with {parser._UNICODE_CLASSES_MAX} Unicode classes in total |
-| Topics | {scope.ENTRIES_MAX:,} names, of which {scope._PATTERNS_MAX} may be patterns |
+| Topics | {topic_scope.ENTRIES_MAX:,} names, of which {topic_scope._PATTERNS_MAX} may be patterns |
 | A hit | {hits._HIT_MIB_MAX} MiB |
 | Nesting of a JSON line | {deep_json.DEPTH_MAX:,} levels. A deeper line is searched as text. |
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |

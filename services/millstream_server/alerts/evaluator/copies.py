@@ -18,8 +18,8 @@ from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes, note_record
 from millstream_server.alerts.storage.history_lines import event_in
 from millstream_server.alerts.storage.records import EVENT, RULE, decode
-from millstream_server.erasure.wire import decode_erasure, encode_records
-from millstream_server.search.gather.scope import Scope
+from millstream_server.cluster.erasures.wire import decode_erasure, encode_records
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun
 
 

@@ -31,6 +31,7 @@ from millstream_server.alerts.evaluator.metrics import (
 from millstream_server.alerts.evaluator.overview import AlertOverview
 from millstream_server.alerts.kinds import selection_of, watches_lines
 from millstream_server.alerts.owners import expiry_warning
+from millstream_server.cluster.health_rules import Finding
 from millstream_server.runtime.rpc.access import CLUSTER, GROUP, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
@@ -133,6 +134,11 @@ class AlertEvaluator(Collector):
                             problem = error.message
                         await asyncio.sleep(_POLL_S)
         return AlertOverview(rules, pb.GetEvaluationResponse(), problem, expiring)
+
+    async def findings(self, *, may_name_rules: bool, is_secured: bool) -> list[Finding]:
+        """Return the problems of alerting, for the health check."""
+        overview = await self.overview()
+        return list(overview.findings(may_name_rules=may_name_rules, is_secured=is_secured))
 
     async def statuses(self) -> dict[str, alert_pb.AlertStatus]:
         """Return the status of each rule of the image, by its name."""

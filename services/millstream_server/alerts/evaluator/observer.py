@@ -33,10 +33,10 @@ from millstream_server.alerts.kinds import CONSUMER_KINDS, GROUP_KINDS
 from millstream_server.alerts.owners import expiry_warning, owner_caller
 from millstream_server.alerts.permissions import RulePermissions, group_matcher
 from millstream_server.catalog.permissions import CatalogPermissions
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import ALL_TOPICS
-from millstream_server.search.gather.scope import Scope
 from millstream_server.search.standing.windows.model import WindowGap
 
 _log = structlog.get_logger()

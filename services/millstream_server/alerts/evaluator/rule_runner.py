@@ -15,9 +15,9 @@ from millstream_server.alerts.decisions.machine import RuleMachine, internal_err
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import expiry_warning, owner_caller
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.schemas.decoding import SchemaUse
-from millstream_server.search.gather.scope import Scope
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.service import StandingQueries

@@ -16,10 +16,10 @@ from millstream_server.catalog.items import Items
 from millstream_server.catalog.names import about, invalid
 from millstream_server.catalog.permissions import CatalogPermissions, not_the_owner
 from millstream_server.catalog.store import CatalogTransaction
+from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.gather.request import check_query
-from millstream_server.search.gather.scope import Scope, names_topic
 from millstream_server.search.language.parser import names_positions
 
 
@@ -160,7 +160,7 @@ class Rules(Items[pb.AlertRule, AlertRuleRecord]):
                 yield f"The rule's owner {owner} may not read the topic {name}."
         scope = Scope(record.rule.topics, self.transaction.store.log_topics, access)
         scope.check(self.image, owner, with_patterns=True)
-        yield from (hint.text for hint in scope.hints(self.image, owner))
+        yield from scope.hints(self.image, owner)
         yield from scope.permission_warnings(self.image, RULE_OWNER)
 
     def _observer_warnings(self, record: AlertRuleRecord, owner: str) -> Iterator[str]:

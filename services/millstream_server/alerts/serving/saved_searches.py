@@ -4,11 +4,11 @@ from millstream.v1 import saved_search_service_pb2 as pb
 from millstream_server.alerts.serving.validation import check_search
 from millstream_server.catalog.items import Items, delete_item
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
+from millstream_server.cluster.topic_scope import ENTRIES_MAX, names_topic
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 
 
 class _Searches(Items[pb.SavedSearch, pb.SavedSearch]):

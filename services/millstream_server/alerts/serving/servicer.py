@@ -32,6 +32,7 @@ from millstream_server.alerts.serving.validation import (
 from millstream_server.catalog.items import delete_item
 from millstream_server.catalog.names import invalid, printable_name
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
+from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -45,7 +46,6 @@ from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.search.gather.scope import Scope, names_topic
 from millstream_server.security.serving.provider_users import confirmation
 
 _MUTE_MS_MAX = 366 * DAY_MS

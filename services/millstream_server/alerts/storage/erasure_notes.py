@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.v1.broker_erasure_service_pb2 import AlertErasureNote
 from millstream_server.alerts.storage.records import StateRecord
-from millstream_server.erasure.follow_ups import follow_up_id
+from millstream_server.cluster.erasures.follow_ups import follow_up_id
 
 _PREFIX = b"erasure/"
 # An erasure that has not begun this long after its note was stored never will.

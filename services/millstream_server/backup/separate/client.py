@@ -15,7 +15,7 @@ from millstream.v1.backup_service_pb2_grpc import BackupServiceStub
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.backup.rounds.cut import Cut
-from millstream_server.erasure.wire import read_erasures
+from millstream_server.cluster.erasures.wire import read_erasures
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.storage.model.erased_offsets import ConfirmedErasure
 

@@ -18,8 +18,8 @@ from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
-from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.broker.disk_space.servicer import is_limited_topic
+from millstream_server.broker.features.alerts import AlertFeature
 from millstream_server.broker.features.policies import PolicyFeature
 from millstream_server.broker.forwarding.group_listing import describe_lag
 from millstream_server.broker.forwarding.peers import Peers
@@ -68,7 +68,7 @@ class MonitoringServicer:
         self,
         plane: MetadataPlane,
         peers: Peers,
-        alerts: AlertEvaluator,
+        alerts: AlertFeature,
         policies: PolicyFeature,
         context: BrokerContext,
     ) -> None:
@@ -107,9 +107,11 @@ class MonitoringServicer:
     async def _check_health(self, caller: Caller) -> pb.DescribeHealthResponse:
         self._check_image()
         may_name = partial(caller.access.permits, TOPIC)
-        reports, alerts, (queues, listed_image), lags, of_policies = await asyncio.gather(
+        enforced = caller.access.enforced
+        is_secured = enforced or bool(caller.principal)
+        reports, of_alerts, (queues, listed_image), lags, of_policies = await asyncio.gather(
             self._health_reports.get(),
-            self._alerts.overview(),
+            self._alerts.findings(may_name_rules=not enforced, is_secured=is_secured),
             self._queues.get(),
             self._lags.get(),
             self._policies.findings(may_name),
@@ -117,10 +119,6 @@ class MonitoringServicer:
         image = await self._images.image()
         archive_reports = {node_id: usage.archive for node_id, usage in reports.usage.items()}
         of_archive = self._context.archiving.findings(image, archive_reports, may_name)
-        enforced = caller.access.enforced
-        of_alerts = alerts.findings(
-            may_name_rules=not enforced, is_secured=enforced or bool(caller.principal)
-        )
         backup_reports = [usage.backup for usage in reports.usage.values()]
         backups = await self._context.backups.health(backup_reports, may_name)
         of_queues = await self._queue_findings(image, queues, listed_image, reports, caller.access)

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
-from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.logs.ingestion.otlp.trace_topic import TraceTopic
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.storage.model.config import LogConfig
@@ -146,7 +145,6 @@ class BrokerConfig(Struct, frozen=True):
     search_memory_bytes: int = 16 * _MIB
     # How long a search waits for a new leader before it reports the partition as failed.
     search_failover_ms: int = 10_000
-    alerts: AlertConfig = AlertConfig()
 
     # How often retention is applied to the logs.
     retention_interval_ms: int = 30_000

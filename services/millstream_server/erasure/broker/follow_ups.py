@@ -18,10 +18,14 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
+from millstream_server.cluster.erasures.follow_ups import (
+    awaiting_follow_ups,
+    follow_up_id,
+    may_be_served,
+)
 from millstream_server.erasure.broker.alert_copies import find_alert_copies
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.ledger import ErasureLedger
-from millstream_server.erasure.follow_ups import awaiting_follow_ups, follow_up_id, may_be_served
 
 _log = structlog.get_logger()
 _POLL_S = 0.1

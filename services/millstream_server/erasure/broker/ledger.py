@@ -18,8 +18,8 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.alerts.evaluator.context import LocalLog
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.backup_calls import begin_erasure, ensure_erasures_topic
+from millstream_server.cluster.erasures.wire import decode_erasure
 from millstream_server.erasure.broker.context import ErasureContext
-from millstream_server.erasure.wire import decode_erasure
 from millstream_server.storage.model.erased_offsets import ConfirmedErasure
 
 # Decoded offsets take about fifty times the memory of stored ones.

@@ -8,13 +8,13 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.cluster.erasures.wire import encode_records
 from millstream_server.erasure.broker.finding import FoundMatches, MatchFinder, WantedRecords
 from millstream_server.erasure.broker.places import has_unscanned_backup
 from millstream_server.erasure.broker.split_lines import SplitLineFinder
 from millstream_server.erasure.planning.samples import SAMPLES_MAX, shortened
 from millstream_server.erasure.planning.scanned_offsets import divide_set_aside, unscanned_offsets
-from millstream_server.erasure.wire import encode_records
+from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.language.erasure_query import erasure_filter
 from millstream_server.search.language.positions import everywhere

@@ -6,12 +6,12 @@ from collections.abc import AsyncGenerator
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.cluster.erasures.wire import record_count
 from millstream_server.erasure.broker.alert_copies import alert_topics, store_note
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.follow_ups import AlertFollowUps
 from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.planned_erasure import PlannedErasure
-from millstream_server.erasure.wire import record_count
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 

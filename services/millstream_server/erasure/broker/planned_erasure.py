@@ -11,6 +11,7 @@ from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
 from millstream_server.broker.forwarding.queue_listing import list_queues
+from millstream_server.cluster.erasures.wire import run_count
 from millstream_server.erasure.broker.alert_copies import find_alert_copies
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.ledger import ErasureLedger
@@ -27,7 +28,6 @@ from millstream_server.erasure.planning.plans import (
     without_dropped,
 )
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
-from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.older_versions.fields_0_5 import erasure_warnings

@@ -6,6 +6,7 @@ from typing import Any
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.cluster.topic_scope import ENTRIES_MAX, names_topic
 from millstream_server.erasure.broker.parts import ErasureParts
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
@@ -19,7 +20,6 @@ from millstream_server.runtime.rpc.audit import Audit, listed
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
-from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 from millstream_server.search.workers import Workers
 
 

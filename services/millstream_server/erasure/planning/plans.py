@@ -12,9 +12,9 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import (
     DescribeErasingResponse,
     FindMatchesResponse,
 )
+from millstream_server.cluster.erasures.wire import record_count
 from millstream_server.erasure.planning.samples import SAMPLES_MAX
 from millstream_server.erasure.planning.selection import TargetTopic
-from millstream_server.erasure.wire import record_count
 from millstream_server.search.language.erasure_query import erasure_filter, has_vacuous_term
 from millstream_server.search.language.parser import (
     QueryError,

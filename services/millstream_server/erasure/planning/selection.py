@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.gather.scope import Scope, names_topic
 
 
 class TargetTopic(NamedTuple):

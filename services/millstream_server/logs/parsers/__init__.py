@@ -3,5 +3,7 @@
 - ``definitions`` compiles a definition, in any notation, into a rule.
 - ``matching`` applies the rules of a topic to one line, which gains a layer of fields.
 - ``bulk`` does the same for many lines, with the same results.
-- ``service`` stores, lists and tests the definitions.
+- ``topic_parsers`` finds the rules of a topic.
+
+The package ``millstream_server.parsers`` stores, lists and tests the definitions.
 """

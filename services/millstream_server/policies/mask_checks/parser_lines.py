@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
-from millstream_server.cluster.topic_parsers import decode_rule, may_hide_lines
 from millstream_server.logs.derived_fields.extractions import extraction_for
 from millstream_server.logs.parsers.definitions.expression_parts import parts_of
+from millstream_server.logs.parsers.topic_parsers import decode_rule, may_hide_lines
 
 _NAMED_GROUP = re.compile(r"\(\?P<\w+>")
 _MATCH_FIELD = "text_of_parser"

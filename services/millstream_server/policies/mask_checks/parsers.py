@@ -19,7 +19,8 @@ from millstream_protocol.v1.metadata_command_pb2 import ParserRecord, PolicyReco
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_parsers import decode_rule, rules_for, selects
+from millstream_server.cluster.topic_scope import ENTRIES_MAX
+from millstream_server.logs.parsers.topic_parsers import decode_rule, rules_for
 from millstream_server.policies.definitions import topic_rules
 from millstream_server.policies.mask_checks.messages import Comparison
 from millstream_server.policies.mask_checks.parser_lines import parser_query
@@ -28,7 +29,7 @@ from millstream_server.policies.mask_checks.warnings import MASK_NOT_CHECKED, MA
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import TopicRules
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.gather.scope import ENTRIES_MAX
+from millstream_server.runtime.text.log_topics import selects
 
 _COMPARED_LINES_MAX = 500
 _CHECKS_S = 15

@@ -22,6 +22,7 @@ from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.catalog.topic_items import TopicItems
 from millstream_server.cluster.topic_policies import is_compacted, names_topic_of, removes_lines
+from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.cluster.unconfirmed_policies import (
     is_unconfirmed,
     would_read_schemas,
@@ -44,7 +45,6 @@ from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.search.gather.scope import names_topic
 
 _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 _HASH_KEY_BYTES = 32

@@ -1,6 +1,7 @@
 """Defines which topics of a cluster hold logs."""
 
 from collections.abc import Iterable
+from functools import lru_cache
 from itertools import product, starmap
 
 from msgspec import Struct
@@ -64,3 +65,15 @@ def check_patterns(patterns: tuple[str, ...]) -> tuple[str, ...]:
     for pattern in patterns:
         regular_expression(pattern)
     return patterns
+
+
+def selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) -> bool:
+    """True if one of some names, patterns and ``@logs`` stands for a topic."""
+    return _selects(entries, topic_name, log_topics.patterns)
+
+
+@lru_cache(maxsize=4096)
+def _selects(entries: tuple[str, ...], topic_name: str, log_patterns: tuple[str, ...]) -> bool:
+    if LOG_TOPICS in entries and LogTopics(log_patterns).includes(topic_name):
+        return True
+    return any(matching(entry, [topic_name]) for entry in entries)

@@ -12,7 +12,7 @@ from millstream_metadata.metadata_version import (
 )
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.disk_shares import tight_below_bytes
-from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.storage.model.log_key import LogKey

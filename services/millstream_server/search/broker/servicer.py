@@ -13,6 +13,7 @@ from millstream.v1.search_traces_pb2 import GetTraceRequest
 from millstream.v1.search_usage_pb2 import GetUsageRequest
 from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
 from millstream_server.broker.resources.open_streams import OpenStreams
+from millstream_server.cluster.topic_scope import ENTRIES_MAX, names_topic
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -25,7 +26,6 @@ from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.search.broker.partition_search import PartitionSearch
-from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 from millstream_server.search.service import Searches
 
 _Response = TypeVar("_Response")

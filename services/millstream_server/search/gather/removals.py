@@ -16,13 +16,12 @@ from millstream_metadata.catalog import ENDED_POLICIES_MAX, Catalog
 from millstream_metadata.default_retention import LOG_RETENTION_MS, NO_LIMIT, as_topic_configs
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.topics.topic_config import settings
-from millstream_server.cluster.topic_parsers import selects
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.fields.levels import LEVEL
 from millstream_server.logs.fields.parsed_line import ParsedLine
 from millstream_server.logs.formats.level_names import LEVELS
-from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.gather.scope import Scope
+from millstream_server.runtime.text.log_topics import LogTopics, selects
 from millstream_server.search.language.parser import QueryError, required_terms
 from millstream_server.search.terms.levels import ComparesLevel
 

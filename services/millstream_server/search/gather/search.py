@@ -16,8 +16,9 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import FINE_ORDER_VERSION, SCHEMAS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
+from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.bytes_note import bytes_notes
 from millstream_server.search.gather.context import SearchContext
@@ -29,7 +30,6 @@ from millstream_server.search.gather.merge import HitMerge, HitPage, QueuedChunk
 from millstream_server.search.gather.no_hits import NoHitsDiagnosis
 from millstream_server.search.gather.position import PartitionRange, SearchPosition
 from millstream_server.search.gather.scan_window import ScanWindow
-from millstream_server.search.gather.scope import Scope
 from millstream_server.search.gather.sealing_note import SealingNote
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import has_exact_terms, split_positions

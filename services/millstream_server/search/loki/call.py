@@ -11,8 +11,8 @@ from msgspec.structs import asdict
 
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.topic_scope import ENTRIES_MAX
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.gather.scope import ENTRIES_MAX
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.erasure.wire import decode_erasure, encode_records, record_count
+from millstream_server.cluster.erasures.wire import decode_erasure, encode_records, record_count
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun, erased_in
 
 

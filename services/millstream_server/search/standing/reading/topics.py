@@ -5,10 +5,10 @@ from functools import cache
 
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.metadata_version import TRACES_VERSION
-from millstream_server.cluster.topic_parsers import parsers_for
+from millstream_server.cluster.topic_scope import Scope, names_topic
+from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.gather.scope import Scope, names_topic
 from millstream_server.search.standing.windows.model import WindowGap
 
 #: How a warning names the user with whose permissions a query reads.

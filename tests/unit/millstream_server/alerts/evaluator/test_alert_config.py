@@ -6,16 +6,14 @@ import sys
 import pytest
 
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.settings import broker_config
-from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.node.settings import alert_config
 
 pytestmark = pytest.mark.slow
 
 
 def console_url(**settings):
     named = {f"console.{name}": value for name, value in settings.items()}
-    config = broker_config(NodeConfig.model_validate(named), LogTopics(), 1024, 2, 2**31)
-    return config.alerts.console_url
+    return alert_config(NodeConfig.model_validate(named)).console_url
 
 
 def test_links_use_the_url_or_else_the_first_origin():

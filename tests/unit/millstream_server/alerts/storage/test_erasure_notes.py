@@ -9,7 +9,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import AlertErasureNote
 from millstream_server.alerts.decisions.erased_groups import UnknownGroups
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes, note_record
 from millstream_server.alerts.storage.ledger import AlertLedger
-from millstream_server.erasure.follow_ups import follow_up_id
+from millstream_server.cluster.erasures.follow_ups import follow_up_id
 
 GOLDEN = Path(__file__).with_name("erasure_note.hex")
 ID = bytes(range(16))

@@ -9,6 +9,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import (
     DescribeErasingResponse,
     FindMatchesResponse,
 )
+from millstream_server.cluster.erasures.wire import decode_erasure, encode_records
 from millstream_server.erasure.planning import scanned_offsets as offsets
 from millstream_server.erasure.planning.plans import (
     add_matches,
@@ -20,7 +21,6 @@ from millstream_server.erasure.planning.plans import (
 )
 from millstream_server.erasure.planning.selection import TargetTopic
 from millstream_server.erasure.planning.split_lines import PieceLocation, SplitLines
-from millstream_server.erasure.wire import decode_erasure, encode_records
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun, set_aside_id
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures

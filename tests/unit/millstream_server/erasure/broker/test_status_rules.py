@@ -5,7 +5,11 @@ import pytest
 from millstream_metadata.image import ERASURES_TOPIC
 from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination, Erasure, RestoreOrigin
 from millstream_protocol.v1.broker_erasure_service_pb2 import DescribeErasingResponse
-from millstream_server.erasure.follow_ups import awaiting_follow_ups, follow_up_id, may_be_served
+from millstream_server.cluster.erasures.follow_ups import (
+    awaiting_follow_ups,
+    follow_up_id,
+    may_be_served,
+)
 from millstream_server.erasure.status import statuses_of
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
 from tests.fakes.metadata_images import add_topic, after, fence, topic_id

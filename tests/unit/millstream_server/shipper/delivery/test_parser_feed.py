@@ -11,8 +11,8 @@ import pytest
 
 from millstream import Parser, UnavailableError, UnsupportedError
 from millstream._admin.parsers.messages import parser_message
-from millstream_server.cluster.topic_parsers import encode_rule
 from millstream_server.logs.parsers.definitions.definition import rule_of
+from millstream_server.logs.parsers.topic_parsers import encode_rule
 from millstream_server.shipper.delivery import parser_feed
 from millstream_server.shipper.delivery.options import ShipOptions
 from tests.waiting import LIMIT_S, wait_until

@@ -9,9 +9,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord, PolicyRecord
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_parsers import selects
 from millstream_server.cluster.topic_policies import policies_of
-from millstream_server.logs.parsers.service.trials import Trials
+from millstream_server.cluster.topic_scope import ENTRIES_MAX
+from millstream_server.parsers.trials import Trials
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.serving.parser_effects import (
     ParserChange,
@@ -21,7 +21,7 @@ from millstream_server.policies.serving.parser_effects import (
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.gather.scope import ENTRIES_MAX
+from millstream_server.runtime.text.log_topics import selects
 
 # The lines of a topic must fit into one batch, also after they have been masked.
 _TRIED_BYTES_MAX = 8 * 1024 * 1024

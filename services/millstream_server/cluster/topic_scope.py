@@ -1,4 +1,4 @@
-"""Selects the topics of a search by name, by glob pattern or as ``@logs``. No I/O."""
+"""Selects topics by name, by glob pattern or as ``@logs``. No I/O."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -13,7 +13,6 @@ from millstream_server.runtime.text.topic_patterns import (
     is_pattern,
     regular_expression,
 )
-from millstream_server.search.language.foreign_syntax import Hint
 
 ENTRIES_MAX = 1000
 _PATTERNS_MAX = 64
@@ -92,7 +91,7 @@ class Scope:
                 )
             raise ServiceError(Reason.UNKNOWN_TOPIC, f"no topic matches {text!r}", {"topic": text})
 
-    def hints(self, image: Image, principal: str) -> list[Hint]:
+    def hints(self, image: Image, principal: str) -> list[str]:
         """Return a hint if ``@logs`` selects no topic. That is normal in a new cluster, whereas a
         pattern without a match is probably a typo."""
         if not self._has_logs:
@@ -102,11 +101,10 @@ class Scope:
             return []
         readable = f" that {principal} may read" if self._access.enforced else ""
         listed = ", ".join(self._log_patterns) or "nothing"
-        text = (
+        return [
             f"There is no log topic{readable} yet. {LOG_TOPICS} stands for {listed} "
             "(the setting log.topics)."
-        )
-        return [Hint(text, is_negated=False)]
+        ]
 
     def permission_warnings(self, image: Image, reader: str) -> list[str]:
         """Return a warning if ACLs keep ``reader`` from searching some of the selected topics.

@@ -26,7 +26,7 @@ from millstream_server.logs.parsers.definitions.times import (
     whole_time,
 )
 from millstream_server.logs.parsers.matching import single_rule
-from millstream_server.logs.parsers.service.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
+from millstream_server.parsers.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 

@@ -8,7 +8,7 @@ from millstream_metadata.metadata_version import FIELDS_VERSION, check_allowed
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, PARSER_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
-from millstream_server.cluster.topic_parsers import decode_rule, encode_rule
+from millstream_server.logs.parsers.topic_parsers import decode_rule, encode_rule
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 

@@ -20,9 +20,10 @@ from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_parsers import decode_rule, may_hide_lines, rules_for
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.parsers.definitions.rule import ParserRule
-from millstream_server.logs.parsers.service.trial.task import (
+from millstream_server.logs.parsers.topic_parsers import decode_rule, may_hide_lines, rules_for
+from millstream_server.parsers.trial.task import (
     LINES_MAX,
     SEARCH_STOPPED,
     TrialLine,
@@ -32,10 +33,9 @@ from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.system.worker_pool import WorkerPool
-from millstream_server.search.gather.scope import Scope
 from millstream_server.search.service import Searches
 
-_WORKER_MODULE = "millstream_server.logs.parsers.service.trial.worker"
+_WORKER_MODULE = "millstream_server.parsers.trial.worker"
 _WORKERS = 2
 _NICENESS = 10
 _IDLE_S = 60

@@ -12,10 +12,11 @@ from millstream_server.catalog.limits import PARSER_TOPICS_MAX, PARSERS_MAX
 from millstream_server.catalog.names import printable_name
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.catalog.topic_items import TopicItems
-from millstream_server.cluster.topic_parsers import decode_rule, records_for
-from millstream_server.logs.parsers.service.policy_checks import PolicyChecks
-from millstream_server.logs.parsers.service.trials import Trials
-from millstream_server.logs.parsers.service.validation import check_supported, record_of
+from millstream_server.cluster.topic_scope import names_topic
+from millstream_server.logs.parsers.topic_parsers import decode_rule, records_for
+from millstream_server.parsers.policy_checks import PolicyChecks
+from millstream_server.parsers.trials import Trials
+from millstream_server.parsers.validation import check_supported, record_of
 from millstream_server.policies.serving.parser_effects import ParserChange
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
@@ -23,7 +24,6 @@ from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
-from millstream_server.search.gather.scope import names_topic
 
 _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 

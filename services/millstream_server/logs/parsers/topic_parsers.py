@@ -10,8 +10,7 @@ from millstream_metadata.topics.search_mode import reads_events
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS, ParserSet
-from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, matching
+from millstream_server.runtime.text.log_topics import LogTopics, selects
 
 _set_of = lru_cache(maxsize=256)(ParserSet)
 
@@ -52,18 +51,6 @@ def encode_rule(rule: ParserRule) -> bytes:
 def decode_rule(encoded: bytes) -> ParserRule:
     """Return the rule in ``ParserRecord.rule``."""
     return msgspec.json.decode(encoded, type=ParserRule)
-
-
-def selects(entries: tuple[str, ...], topic_name: str, log_topics: LogTopics) -> bool:
-    """True if one of some names, patterns and ``@logs`` stands for a topic."""
-    return _selects(entries, topic_name, log_topics.patterns)
-
-
-@lru_cache(maxsize=4096)
-def _selects(entries: tuple[str, ...], topic_name: str, log_patterns: tuple[str, ...]) -> bool:
-    if LOG_TOPICS in entries and LogTopics(log_patterns).includes(topic_name):
-        return True
-    return any(matching(entry, [topic_name]) for entry in entries)
 
 
 def may_hide_lines(stored: Iterable[ParserRecord], rule: ParserRule) -> bool:

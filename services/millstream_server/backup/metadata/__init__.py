@@ -1,0 +1,1 @@
+"""The controller's part in the restore of a cluster."""

@@ -1,0 +1,1 @@
+"""The parts of erasures that alerts and backups need too."""
