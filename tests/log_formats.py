@@ -4,10 +4,10 @@ import json
 from datetime import UTC
 
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.layers import LAYERS_MAX, unwrap
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.line_time import line_time_ns
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.layers import LAYERS_MAX, unwrap
+from millstream_server.logs.fields.times.line_time import line_time_ns
 from millstream_server.logs.formats.table import FORMATS
 
 SAMPLES = [sample for row in FORMATS for sample in row.samples]

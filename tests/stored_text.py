@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.node import ballast
+from millstream_server.node.files import ballast
 from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.sealed.placeholders import is_placeholder
 

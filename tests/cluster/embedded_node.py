@@ -14,9 +14,9 @@ from typing import Any
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
 from millstream_server.local_cluster.readiness import is_ready
-from millstream_server.node.config_sources import load_config
-from millstream_server.node.data_folder import FILE_NAME as NODE_FILE
-from millstream_server.node.format import format_folder, inspect_peers
+from millstream_server.node.config.sources import load_config
+from millstream_server.node.files.data_folder import FILE_NAME as NODE_FILE
+from millstream_server.node.formatting.format import format_folder, inspect_peers
 from millstream_server.runtime.system.production import SystemFiles
 
 _POLL_S = 0.01

@@ -7,7 +7,7 @@ import pytest
 from millstream import Admin, NewTopic, Producer, TopicPartition
 from millstream_server.cli.main import main
 from millstream_server.local_cluster.supervisor import LocalCluster
-from millstream_server.node.config_sources import load_config
+from millstream_server.node.config.sources import load_config
 from tests.cluster.manual import ROOT, examples
 from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost
 from tests.waiting import wait_until

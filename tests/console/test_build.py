@@ -8,8 +8,8 @@ import tomllib
 import pytest
 
 from millstream_server.logs.fields.bookkeeping import BOOKKEEPING, SPAN_BOOKKEEPING
-from millstream_server.logs.fields.members import NESTED
-from millstream_server.logs.fields.spans import SPAN_FILTER
+from millstream_server.logs.fields.extraction.members import NESTED
+from millstream_server.logs.fields.traces.spans import SPAN_FILTER
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.text import COLOUR
 from tests.console.pages import ROOT, SOURCE

@@ -2,9 +2,9 @@
 
 import re
 
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.terms.values import quoted_name, quoted_value

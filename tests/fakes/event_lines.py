@@ -6,7 +6,7 @@ from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
 
 

@@ -1,6 +1,6 @@
 """Compares the groups of a result with those of single lines."""
 
-from millstream_server.logs.fields.numbers import marked
+from millstream_server.logs.fields.parsing.numbers import marked
 from millstream_server.search.terms.values import digest
 
 

@@ -2,7 +2,7 @@
 
 import json
 
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from tests.fakes.odd_lines import Records
 
 USUAL_LABELS = ("n", "a_b", "res_code", "level", "attributes_zone", "hostname", "_1")

@@ -16,8 +16,8 @@ from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.metadata.config import MetadataConfig
-from millstream_server.node.data_folder import FolderIdentity
-from millstream_server.node.joining import keep_asking_for_admission
+from millstream_server.node.files.data_folder import FolderIdentity
+from millstream_server.node.quorum.joining import keep_asking_for_admission
 from millstream_server.runtime.network.channels import dial_plaintext
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable

@@ -8,9 +8,9 @@ import numpy as np
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.cells import cell_of
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.cells import cell_of
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.level_names import rank_of
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import SAMPLES, WRAPPERS

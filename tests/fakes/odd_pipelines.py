@@ -2,7 +2,7 @@
 
 import json
 
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from tests.fakes.odd_lines import Records
 
 LABELS = ("n", "n", "a_b", "app", "level", "host", "service_name", "detected_level", "topic", "_1")

@@ -12,7 +12,7 @@ from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
 import millstream_server
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.sealing.format_changes.definition import (
     DefaultLevel,
     KeyedDefinition,

@@ -7,7 +7,7 @@ from millstream_metadata.catalog import Catalog
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.parsers.definitions.definition import rule_of
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.logs.parsers.topic_parsers import encode_rule

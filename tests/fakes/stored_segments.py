@@ -7,10 +7,10 @@ import numpy as np
 from msgspec.structs import astuple
 
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields import streams
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
-from millstream_server.logs.fields.cells import cell_of
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.loki import streams
+from millstream_server.logs.fields.own_values.cells import cell_of
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.sealing.parquet.derived import stored_columns
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.scan import selected_rows

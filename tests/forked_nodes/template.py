@@ -22,7 +22,7 @@ _MODULES = (
     "cli.main",
     "cli.commands.nodes.node",
     "node.run",
-    "node.config_sources",
+    "node.config.sources",
     "node.recovery_report",
     "node.broker_app",
     "node.coordinator_app",

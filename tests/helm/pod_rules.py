@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Mapping
 
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.config_sources import ConfigError, load_config
+from millstream_server.node.config.sources import ConfigError, load_config
 from tests.cluster.kubelet.environment import service_links
 from tests.cluster.kubelet.manifests import (
     Container,

@@ -4,7 +4,7 @@ import json
 from datetime import UTC, datetime
 
 from millstream import Producer
-from millstream_server.logs.fields.streams import derived_nanos
+from millstream_server.logs.fields.loki.streams import derived_nanos
 from tests.cluster.loki_pushes import as_protobuf, push
 from tests.logql.queries import STREAM_LABELS
 from tests.logql.reference import Line

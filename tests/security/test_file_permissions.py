@@ -6,8 +6,8 @@ import stat
 import pytest
 
 from millstream_server.local_cluster.formatting import format_data_folder
-from millstream_server.node.config_sources import load_config
-from millstream_server.node.file_permissions import permission_warnings
+from millstream_server.node.config.sources import load_config
+from millstream_server.node.files.file_permissions import permission_warnings
 from tests.cluster.embedded_node import EmbeddedNode
 
 

@@ -26,8 +26,8 @@ from millstream_protocol.errors import Reason
 from millstream_server.cli.invocation.failures import sentence_of
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.node.config import NodeConfig
+from millstream_server.node.config.security_warnings import security_warnings
 from millstream_server.node.node import Node, NodeStartError
-from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from millstream_server.security.authentication.jwt.verification import SKEW_MS
 from tests.fakes.first_attempt import await_first_attempt

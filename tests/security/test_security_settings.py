@@ -4,11 +4,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.testing import Cluster
-from millstream_server.node import secret_files, settings
-from millstream_server.node.config import NodeConfig
-from millstream_server.node.config_sources import ConfigError, load_config
-from millstream_server.node.data_folder import DataFolderError
-from millstream_server.node.security_warnings import security_warnings
+from millstream_server.node.config import NodeConfig, settings
+from millstream_server.node.config.security_warnings import security_warnings
+from millstream_server.node.config.sources import ConfigError, load_config
+from millstream_server.node.files import secret_files
+from millstream_server.node.files.data_folder import DataFolderError
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.transport.peers import identity_of
 

@@ -18,8 +18,8 @@ from millstream_server.cli.commands.security.users import obtain_password
 from millstream_server.cli.invocation import credentials
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.properties import read_properties_file
-from millstream_server.node.config_sources import ConfigError, load_config
-from millstream_server.node.secret_files import admin_token_hash
+from millstream_server.node.config.sources import ConfigError, load_config
+from millstream_server.node.files.secret_files import admin_token_hash
 from millstream_server.security.authentication.tokens import hash_of
 from millstream_server.sql.command import _read_sql
 

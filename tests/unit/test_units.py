@@ -21,7 +21,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.cli.command_tree import COMMANDS, CommandGroup
 from millstream_server.cli.commands.security.limits import parse_limit
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.config_sources import ConfigError, load_config
+from millstream_server.node.config.sources import ConfigError, load_config
 
 # The last words of the numeric settings that are neither times nor sizes.
 COUNTS = re.compile(

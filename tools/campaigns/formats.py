@@ -19,8 +19,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.fields.levels import LEVEL, shown_level
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL, shown_level
 from tools.campaigns.format_samples import SOURCES, Sample, level_class
 from tools.figures import print_result, progress
 

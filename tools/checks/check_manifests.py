@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from millstream_server.node.config_sources import load_config
+from millstream_server.node.config.sources import load_config
 from tests.helm.pod_rules import check_pods
 from tests.helm.rendering import (
     DEPLOY,

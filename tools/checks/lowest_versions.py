@@ -39,7 +39,7 @@ TESTS = (
     f"{_SERVER}/logs/fields/bulk/test_bulk_parts.py",
     f"{_SERVER}/search/scan/test_sealed_results.py",
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
-    f"{_SERVER}/node/test_config.py",  # pydantic
+    f"{_SERVER}/node/config/test_config.py",  # pydantic
     f"{_SERVER}/node/test_node.py",  # grpcio-health-checking, pysyncobj
     f"{_SERVER}/runtime/test_http_client.py",  # httpx
     f"{_SERVER}/runtime/test_logs.py",  # structlog

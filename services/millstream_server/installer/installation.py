@@ -27,9 +27,9 @@ from millstream_server.installer.assignments import with_toml_settings
 from millstream_server.installer.systemd import run_tool
 from millstream_server.local_cluster.formatting import format_data_folder
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.config_sources import restore_settings
-from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
-from millstream_server.node.format import AlreadyFormattedError
+from millstream_server.node.config.sources import restore_settings
+from millstream_server.node.files.data_folder import DataFolder, DataFolderError, FolderIdentity
+from millstream_server.node.formatting.format import AlreadyFormattedError
 from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.system.production import SystemFiles
 

@@ -5,7 +5,11 @@ from collections.abc import Sequence
 from millstream_server.cli.commands.nodes.local import service_layout as layout
 from millstream_server.cli.commands.security.holders import listening_host
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.listener_syntax import ListenerEntry, format_entries, parse_entries
+from millstream_server.node.config.listener_syntax import (
+    ListenerEntry,
+    format_entries,
+    parse_entries,
+)
 from millstream_server.runtime.network.addresses import join_address
 
 _GRPC_PORT = 9092

@@ -7,18 +7,18 @@ from collections.abc import Mapping, Sequence
 from millstream_raft.storage.directory import PeerLog
 from millstream_server.local_cluster.plan import ClusterPlan
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.config_sources import load_config
-from millstream_server.node.data_folder import FolderIdentity
-from millstream_server.node.format import (
+from millstream_server.node.config.sources import load_config
+from millstream_server.node.files.data_folder import FolderIdentity
+from millstream_server.node.formatting.format import (
     AlreadyFormattedError,
     PeerInspector,
     format_folder,
     inspector_of,
 )
-from millstream_server.node.joining import commit_entry
-from millstream_server.node.new_member import format_new_member
-from millstream_server.node.replace_disk import replace_disk
-from millstream_server.node.voter_reports import report_voters, with_current_voters
+from millstream_server.node.formatting.new_member import format_new_member
+from millstream_server.node.formatting.replace_disk import replace_disk
+from millstream_server.node.quorum.joining import commit_entry
+from millstream_server.node.quorum.voter_reports import report_voters, with_current_voters
 from millstream_server.runtime.system.production import SystemFiles
 
 

@@ -17,7 +17,7 @@ from millstream._search.stream import new_stream
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.records.decoded_output import readable
-from millstream_server.logs.fields.spans import may_be_span
+from millstream_server.logs.fields.traces.spans import may_be_span
 from millstream_server.mcp.arguments import (
     LineArguments,
     RequestArguments,

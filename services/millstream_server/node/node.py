@@ -30,16 +30,16 @@ from millstream_server.cluster.serving.listener_warnings import ListenerWarnings
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
 from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.view import ClusterView
-from millstream_server.node import secret_files, settings
-from millstream_server.node.ballast import Ballast
-from millstream_server.node.clock_marker import ClockMarker
-from millstream_server.node.config import NodeConfig
-from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
-from millstream_server.node.node_dial import dial_with
-from millstream_server.node.ports import BindError, Certificates, Ports
-from millstream_server.node.security_warnings import security_warnings
+from millstream_server.node.config import NodeConfig, settings
+from millstream_server.node.config.security_warnings import security_warnings
+from millstream_server.node.files import secret_files
+from millstream_server.node.files.ballast import Ballast
+from millstream_server.node.files.clock_marker import ClockMarker
+from millstream_server.node.files.data_folder import DataFolder, DataFolderError, FolderIdentity
+from millstream_server.node.files.voters_file import VotersFile
+from millstream_server.node.network.node_dial import dial_with
+from millstream_server.node.network.ports import BindError, Certificates, Ports
 from millstream_server.node.stateful_set import wait_until_update_may_continue
-from millstream_server.node.voters_file import VotersFile
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
@@ -438,7 +438,7 @@ class Node:
         if "metadata" in identity.roles:
             from millstream_server.backup.metadata.feature import attach_backup_import
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
-            from millstream_server.node.joining import keep_asking_for_admission
+            from millstream_server.node.quorum.joining import keep_asking_for_admission
 
             metadata_config = settings.metadata_config(config, voters, self._log_topics)
             quorum = quorum_on_disk(

@@ -8,8 +8,8 @@ import structlog
 
 from millstream.transport.event_loop import new_event_loop
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.data_folder import DataFolderError
-from millstream_server.node.file_permissions import permission_warnings
+from millstream_server.node.files.data_folder import DataFolderError
+from millstream_server.node.files.file_permissions import permission_warnings
 from millstream_server.node.node import Node, NodeStartError
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from millstream_server.runtime.system.memory import (

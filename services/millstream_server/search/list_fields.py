@@ -7,7 +7,7 @@ from contextlib import aclosing
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.fields.listed_names import NAME_LENGTH_MAX
+from millstream_server.logs.fields.extraction.names import NAME_LENGTH_MAX
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.older_versions.derived_fields import (
     check_derived_fields,

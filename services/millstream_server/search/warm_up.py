@@ -12,7 +12,7 @@ from millstream.record.batch import frame
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.bulk.compilation import compilation_steps
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.collectors import KINDS

@@ -17,9 +17,9 @@ from millstream._errors.status import from_code
 from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.data_folder import LOG_FOLDER
-from millstream_server.node.listener_syntax import format_entries, parse_entries
-from millstream_server.node.listeners import Listener, with_ports
+from millstream_server.node.config.listener_syntax import format_entries, parse_entries
+from millstream_server.node.config.listeners import Listener, with_ports
+from millstream_server.node.files.data_folder import LOG_FOLDER
 from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 from millstream_server.runtime.system.platform import memory_folder
 from millstream_server.testing.moving_clock import MovingClock

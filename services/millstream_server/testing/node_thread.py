@@ -12,7 +12,7 @@ from typing import Any, NoReturn, TypeVar
 
 from millstream_metadata.image import Image
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.format import AlreadyFormattedError, format_folder
+from millstream_server.node.formatting.format import AlreadyFormattedError, format_folder
 from millstream_server.node.node import Node
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.testing.guarded_files import GuardedFiles

@@ -32,8 +32,8 @@ from millstream_raft.node.raft_driver import Event, Outcome, RaftDriver
 from millstream_raft.storage.directory import format_node, is_formatted
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
-from millstream_server.node.data_folder import FolderIdentity
-from millstream_server.node.joining import keep_asking_for_admission
+from millstream_server.node.files.data_folder import FolderIdentity
+from millstream_server.node.quorum.joining import keep_asking_for_admission
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from millstream_server.runtime.network.channels import dial_plaintext

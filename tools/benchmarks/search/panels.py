@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.worker.run import run_job
 from millstream_server.search.logql.calls.searching import scan_filter_of

@@ -12,7 +12,7 @@ from millstream import Parser
 from millstream._admin.parsers.messages import parser_message
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.logs.parsers.definitions.definition import rule_of
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.scan.batches.source import BatchSource

@@ -36,7 +36,7 @@ from millstream.transport.header_fields import (
 )
 from millstream.transport.windows import HeldBytes
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.runtime.transport.server_call import Priority
 from millstream_server.runtime.transport.server_connection import ServerConnection
 from millstream_server.runtime.transport.time_budget import TimeBudget

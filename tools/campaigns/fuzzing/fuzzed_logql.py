@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.syntax.parser import parse

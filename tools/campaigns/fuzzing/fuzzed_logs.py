@@ -9,7 +9,7 @@ from millstream.record import compression
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.fields.streams import PushedStream, pushed_nanos
+from millstream_server.logs.fields.loki.streams import PushedStream, pushed_nanos
 from millstream_server.logs.ingestion.loki.decoding import decode, decode_export, decode_if_quick
 from millstream_server.logs.ingestion.loki.push import LokiPush
 from millstream_server.logs.ingestion.syslog.framing import NotSyslogError, SyslogFramer

@@ -19,7 +19,7 @@ from millstream.transport.messages import MessageFault, prefix
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.log_receivers import LogReceivers
+from millstream_server.node.network.log_receivers import LogReceivers
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context, Login

@@ -10,9 +10,9 @@ from millstream.record import encode_records
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
-from millstream_server.logs.fields.cells import cell_of
-from millstream_server.logs.fields.fine_time import nanos_of
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.cells import cell_of
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.times.fine_time import nanos_of
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex

@@ -22,7 +22,7 @@ from millstream_raft.storage.snapshot_file import RaftSnapshot
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.supervisor import serve_command
-from millstream_server.node import settings
+from millstream_server.node.config import settings
 
 
 def answer_reads_without_a_majority() -> None:

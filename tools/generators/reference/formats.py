@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from millstream_server.logs.fields.layers import LAYERS_MAX
+from millstream_server.logs.fields.parsing.layers import LAYERS_MAX
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.rows import ACCESS_FIELDS, AccessFormat, Format, TextFormat
 from millstream_server.logs.formats.table import ALIASES, FORMATS, JSON_FORMATS

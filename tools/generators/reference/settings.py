@@ -14,7 +14,7 @@ from millstream_metadata.topics.topic_config import (
     TOPIC_CONFIG_KEYS,
 )
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.listener_syntax import OVERRIDABLE
+from millstream_server.node.config.listener_syntax import OVERRIDABLE
 from tools.generators.reference.markdown import NOTE, readable, table
 
 SIZES = re.compile("bytes|size|memory")

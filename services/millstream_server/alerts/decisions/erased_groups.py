@@ -13,7 +13,7 @@ import msgspec
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.decisions.wording import shown_group
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.language.erasure_query import erasure_filter
 from millstream_server.search.language.parser import parse_query, required_terms
 from millstream_server.search.terms.mentions import Mentions

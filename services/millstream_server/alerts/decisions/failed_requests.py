@@ -18,7 +18,7 @@ from millstream_protocol.v1.partition_search_service_pb2 import ERROR_KIND_SERVE
 from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.logs.derived_fields.fields import ANY_TRACE_ID
-from millstream_server.logs.fields.ids import normalized_id
+from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.logs.patterns.causes import (
     TraceError,
     causes_among,

@@ -4,8 +4,8 @@ from collections.abc import Container
 from itertools import chain
 
 from millstream_server.alerts.decisions.state import Alert, RuleState
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import marked
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import marked
 from millstream_server.search.standing.windows.model import Key
 from millstream_server.search.terms.groups import may_find_others, name_for
 from millstream_server.search.terms.values import (

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
-from millstream_server.logs.fields.numbers import without_padding
+from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.search.standing.windows.model import (
     NO_SHIFTS,
     Key,

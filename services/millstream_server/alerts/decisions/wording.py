@@ -6,7 +6,7 @@ from decimal import Decimal
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.alerts.numbers import number_of, plain
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import (
     format_duration,

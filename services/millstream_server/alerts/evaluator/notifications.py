@@ -23,8 +23,8 @@ from millstream_server.alerts.delivery.payloads.notification import (
 )
 from millstream_server.alerts.delivery.payloads.text import shortened
 from millstream_server.logs.fields.bookkeeping import without_bookkeeping
-from millstream_server.logs.fields.ids import normalized_id
-from millstream_server.logs.fields.spans import is_received_span, span_duration_ms
+from millstream_server.logs.fields.traces.ids import normalized_id
+from millstream_server.logs.fields.traces.spans import is_received_span, span_duration_ms
 
 _SAMPLE_LENGTH_MAX = 4000
 

@@ -9,7 +9,7 @@ from millstream_server.runtime.system.imports import import_without
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from millstream_server.node.config_sources import LoadedConfig
+    from millstream_server.node.config.sources import LoadedConfig
 
 
 _LIBRARIES = (
@@ -52,7 +52,7 @@ def load_node_config(
     # structlog uses rich only to colour tracebacks, which a node logs as plain text. Importing it
     # would take a tenth of the node's start.
     import_without("structlog", "rich")
-    from millstream_server.node.config_sources import ConfigError, load_config
+    from millstream_server.node.config.sources import ConfigError, load_config
 
     try:
         return load_config(path or None, environment, flags)

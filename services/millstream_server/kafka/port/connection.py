@@ -117,7 +117,7 @@ class Port(Protocol):
 
 
 class Connection(asyncio.BufferedProtocol):
-    """Implements ``Carrier``, and the ``Client`` of a ``Session``."""
+    """Implements ``ExchangeConnection``, and the ``Client`` of a ``Session``."""
 
     def __init__(self, port: Port) -> None:
         self._port = port

@@ -20,7 +20,7 @@ from millstream_server.runtime.transport.time_budget import Share
 _log = structlog.get_logger()
 
 
-class Carrier(ClientConnection, Protocol):
+class ExchangeConnection(ClientConnection, Protocol):
     """The connection of an exchange."""
 
     @property
@@ -47,7 +47,7 @@ class Carrier(ClientConnection, Protocol):
 class Exchange(Struct, eq=False):
     """One request and its response. Runs on the event loop."""
 
-    connection: Carrier
+    connection: ExchangeConnection
     api: Api[Any, Any]
     correlation_id: int
     call: Call

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from millstream_server.kafka.port.exchange import Carrier, DirectRoute, Exchange
+from millstream_server.kafka.port.exchange import DirectRoute, Exchange, ExchangeConnection
 from millstream_server.kafka.protocol.route import Route
 
 
@@ -19,7 +19,7 @@ class PipelinedRoutes:
     connection, so an EndTxn never overtakes the AddPartitionsToTxn before it."""
 
     def __init__(self) -> None:
-        self._locks: WeakKeyDictionary[Carrier, asyncio.Lock] = WeakKeyDictionary()
+        self._locks: WeakKeyDictionary[ExchangeConnection, asyncio.Lock] = WeakKeyDictionary()
 
     def adapt(self, route: Route) -> DirectRoute:
         """Adapt a route with an asynchronous handler."""

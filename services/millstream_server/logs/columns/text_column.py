@@ -54,10 +54,10 @@ class TextColumn:
             return cls(binary.cast(pa.string()))
         except pa.ArrowInvalid:
             unchecked = cls(binary.view(pa.string()))
-        suspects = ~unchecked.is_ascii
-        items = unchecked.only(suspects).encoded()
+        candidates = ~unchecked.is_ascii
+        items = unchecked.only(candidates).encoded()
         return unchecked._with(
-            suspects, map(bytes.decode, items, repeat("utf-8"), repeat("replace"))
+            candidates, map(bytes.decode, items, repeat("utf-8"), repeat("replace"))
         )
 
     def __len__(self) -> int:

@@ -210,16 +210,16 @@ def visible(items: Iterable[str]) -> tuple[Texts, Booleans]:
     """Return ``visible_text`` for each text, and which texts had colour codes."""
     texts = Texts(list(map(str.rstrip, items, repeat("\r\n"))))
     may_have_mark = texts.codes[texts.bounds[:-1]] == _OTHER_CODE
-    suspects = np.flatnonzero(texts.containing(_COLOUR_STARTS) | may_have_mark)
+    candidates = np.flatnonzero(texts.containing(_COLOUR_STARTS) | may_have_mark)
     is_coloured = np.zeros(len(texts), bool)
-    if not len(suspects):
+    if not len(candidates):
         return texts, is_coloured
-    own = texts.take(suspects).items
+    own = texts.take(candidates).items
     plain = list(map(COLOUR.sub, repeat(""), own))
-    is_coloured[suspects] = booleans_of(map(ne, plain, own))
+    is_coloured[candidates] = booleans_of(map(ne, plain, own))
     unmarked = map(str.removeprefix, plain, repeat(_BYTE_ORDER_MARK))
     changed = texts.objects
-    changed[suspects] = objects_of(map(str.rstrip, unmarked, repeat("\r\n")), len(own))
+    changed[candidates] = objects_of(map(str.rstrip, unmarked, repeat("\r\n")), len(own))
     return Texts(changed.tolist()), is_coloured
 
 

@@ -46,12 +46,12 @@ from millstream_server.logs.fields.bulk.messages import RowTexts
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.own_levels import own_levels
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.levels import usual_name
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.names import EXCEPTION
-from millstream_server.logs.fields.places import Role, Source
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.locations import Role, Source
+from millstream_server.logs.fields.extraction.names import EXCEPTION
+from millstream_server.logs.fields.own_values.levels import usual_name
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import LineValues
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 
 _PLAIN_ROUTE = RouteField(())
 # Finds the lines whose `path` may be a parameter of a URL. The search index needs six characters
@@ -224,11 +224,11 @@ class _Derivation:
         if isinstance(source, ExtractedField):
             return self._extracted(source)
         column = self._lines.column(source.name)
-        if not column.places and not column.is_unread.any():
+        if not column.locations and not column.is_unread.any():
             return None
         codes, distinct = column.counted_cells
         is_ignored = column.rows_with(
-            column.where(lambda place, role: role is Role.OWN and place.source not in tier)
+            column.where(lambda location, role: role is Role.OWN and location.source not in tier)
         )
         for marker in source.markers if isinstance(source, ServerField) else ():
             is_marked = self._lines.column(marker.name).exists(with_mentions=False)

@@ -9,7 +9,7 @@ from functools import cached_property, lru_cache
 from typing import Any, Literal
 
 from millstream._search.extractions import extraction_term
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 
 EXTRACTIONS_MAX = 4
 _LENGTH_MAX = 1000

@@ -30,17 +30,23 @@ from millstream_server.logs.derived_fields.routes import (
     ROUTE_SOURCES,
     routes_in,
 )
-from millstream_server.logs.fields.as_written import kept_by, written_place
-from millstream_server.logs.fields.ids import TRACE_ID_NAMES, decoded_id, normalized_id
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.occurrences import occurrences_of
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import PAIR_SOURCES, Place, Position, Role, Source
-from millstream_server.logs.fields.possible_names import is_listed, possible_names
-from millstream_server.logs.fields.precedence import roles_of
-from millstream_server.logs.fields.values import NO_VALUES, LineValues
+from millstream_server.logs.fields.extraction.as_written import kept_by, written_location
+from millstream_server.logs.fields.extraction.locations import (
+    PAIR_SOURCES,
+    FieldLocation,
+    Position,
+    Role,
+    Source,
+)
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.extraction.occurrences import occurrences_of
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.possible_names import is_listed, possible_names
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.precedence import roles_of
+from millstream_server.logs.fields.own_values.values import NO_VALUES, LineValues
+from millstream_server.logs.fields.traces.ids import TRACE_ID_NAMES, decoded_id, normalized_id
 from millstream_server.logs.formats.level_names import rank_of
 
 ROUTE = "@route"
@@ -52,7 +58,7 @@ KEY_PREFIX = "@key."
 INTERNAL_PREFIX = "\0derived:"
 _SEPARATOR = "\0"
 _STRUCTURE = frozenset(Source).difference(PAIR_SOURCES)
-_ELEMENT = Place(Source.COMPUTED, position=Position.ELEMENT)
+_ELEMENT = FieldLocation(Source.COMPUTED, position=Position.ELEMENT)
 _TEXT = frozenset((Source.PAIR, Source.EMBEDDED))
 
 
@@ -109,7 +115,7 @@ class RequestField(DerivedField):
         """Return the value of the first source that gives one."""
         for tier, (name, source) in product(self.tiers, sources.items()):
             own = source.read(line).own
-            texts = [as_text(value) for place, value in own if place.source in tier]
+            texts = [as_text(value) for location, value in own if location.source in tier]
             if texts and (found := next(filter(None, self.values_in(name, texts)), None)):
                 return found
         return None
@@ -296,8 +302,10 @@ class WrittenField(PrefixedField):
 
     def source_values(self, line: ParsedLine) -> LineValues:
         name = self.source.name
-        found = kept_by(written_place, name, occurrences_of(self.source, line))
-        return LineValues(found, roles_of(name, line.shape, frozenset(place for place, _ in found)))
+        found = kept_by(written_location, name, occurrences_of(self.source, line))
+        return LineValues(
+            found, roles_of(name, line.shape, frozenset(location for location, _ in found))
+        )
 
     def spelled_part(self, text: str) -> str:
         return ""  # A format may write the value as a code.

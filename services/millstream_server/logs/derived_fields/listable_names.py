@@ -1,8 +1,7 @@
 """Decides which of the names in a line can appear in a list of fields."""
 
 from millstream_server.logs.derived_fields.fields import DerivedField, field_for
-from millstream_server.logs.fields.listed_names import NAME_LENGTH_MAX
-from millstream_server.logs.fields.names import TOPIC
+from millstream_server.logs.fields.extraction.names import NAME_LENGTH_MAX, TOPIC
 
 
 def is_listable(name: str) -> bool:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from functools import cache
 
-from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 from millstream_server.logs.formats.text import without_surrogates
 
 PATH = "path"

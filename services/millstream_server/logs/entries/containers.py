@@ -20,7 +20,7 @@ from millstream_server.logs.entries.sparse_columns import (
     where,
     without,
 )
-from millstream_server.logs.fields.layers import compiled_formats, unwrap
+from millstream_server.logs.fields.parsing.layers import compiled_formats, unwrap
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.logs.formats.text import COLOUR
 

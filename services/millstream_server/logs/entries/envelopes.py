@@ -16,7 +16,7 @@ from operator import contains, or_
 from typing import NamedTuple
 
 from millstream_server.logs.entries.joining import PYTHON_HEADING
-from millstream_server.logs.fields.layers import recognize
+from millstream_server.logs.fields.parsing.layers import recognize
 
 # A joined entry keeps only its first envelope, so lines that differ in these are not joined.
 _SENDER_FIELDS = {
@@ -78,8 +78,8 @@ def has_enveloped_trace(text: str) -> bool:
     if not may_have_trace(text):
         return False
     lines = text.split("\n")
-    suspects = compress(lines, each_may_have_trace(lines))
-    return any(envelope_of(line.strip("\ufeff\r")) for line in suspects if line[:4] != "\tat ")
+    candidates = compress(lines, each_may_have_trace(lines))
+    return any(envelope_of(line.strip("\ufeff\r")) for line in candidates if line[:4] != "\tat ")
 
 
 def envelope_of(text: str) -> LineEnvelope | None:

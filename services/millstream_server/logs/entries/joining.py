@@ -13,9 +13,9 @@ from enum import Enum, auto
 from itertools import compress, count, repeat, takewhile
 from operator import contains, itemgetter, not_, or_
 
-from millstream_server.logs.fields.layers import recognize
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.parsing.layers import recognize
 from millstream_server.logs.formats.level_names import RANKS
 
 # The signs are near the start of a line. This limit keeps the time linear.

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from millstream_server.logs.entries.bare_regex import NO_SPAN, SpanSearch, span_search
 from millstream_server.logs.entries.sparse_columns import mapped
-from millstream_server.logs.fields.layers import ABSENT_VALUES
+from millstream_server.logs.fields.parsing.layers import ABSENT_VALUES
 from millstream_server.logs.formats.text import COLOUR
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 

@@ -16,8 +16,8 @@ from millstream_server.logs.entries.containers import Headers, UnwrappedLine
 from millstream_server.logs.entries.time_columns import field_times_ms
 from millstream_server.logs.entries.time_conventions import TimeConventions, has_ambiguous_time
 from millstream_server.logs.entries.timeline import SourceTimeline
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.logs.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.formats.time_zones import zone_named

@@ -22,14 +22,14 @@ from millstream_server.logs.entries.sparse_columns import (
     where,
     without,
 )
-from millstream_server.logs.fields.layers import compiled_formats
-from millstream_server.logs.fields.line_time import (
+from millstream_server.logs.fields.parsing.layers import compiled_formats
+from millstream_server.logs.fields.parsing.pairs import WHOLE_LOGFMT
+from millstream_server.logs.fields.times.line_time import (
     BEFORE_TIME,
     MAY_HAVE_TIME,
     TIME_KEYS,
     decode_json_times,
 )
-from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
 from millstream_server.logs.formats.table import TEXT_FORMAT_PART, TEXT_FORMAT_START
 from millstream_server.logs.formats.times import EPOCH, TIME, matched_time_ns
 from millstream_server.logs.parsers.definitions.rule import ParserRule
@@ -84,13 +84,13 @@ def inner_times_ms(
     """Return the times of lines without a leading time, but omit the lines that surely have none.
     The result for an unusual line is negative. Also returns those unusual lines for which
     ``line_time_ns`` is surely None, so that only ``unformatted_time_ns`` must decide."""
-    suspects = where(MAY_HAVE_TIME.search, texts)
-    if not suspects:
+    candidates = where(MAY_HAVE_TIME.search, texts)
+    if not candidates:
         return {}, set()
     convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, layouts=layouts)
-    fields, unformatted = _time_fields(where(_PLAIN.match, suspects))
+    fields, unformatted = _time_fields(where(_PLAIN.match, candidates))
     matches = found_by(TIME.fullmatch, fields)
-    times_ms = dict.fromkeys(suspects, UNDECIDED)
+    times_ms = dict.fromkeys(candidates, UNDECIDED)
     times_ms.update(zip(matches, matched_times_ms(list(matches.values()), convert), strict=True))
     return times_ms, unformatted.keys() - where(_LATER_TIME_PAIR.search, unformatted)
 

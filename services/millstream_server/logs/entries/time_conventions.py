@@ -16,7 +16,7 @@ from itertools import chain
 from operator import methodcaller
 
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
-from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.fields.times.line_time import line_time_ns
 from millstream_server.logs.formats.text import NO_BREAK_SPACES, with_plain_spaces
 from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.formats.times import (

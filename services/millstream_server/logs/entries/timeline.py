@@ -15,7 +15,7 @@ from millstream_server.logs.entries.sparse_columns import where, without
 from millstream_server.logs.entries.time_columns import UNDECIDED, inner_times_ms, leading_times_ms
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.unformatted_times import unformatted_time_ns
-from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.fields.times.line_time import line_time_ns
 from millstream_server.logs.formats.times import TIME_END_NS
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 from datetime import tzinfo
 
-from millstream_server.logs.fields.json_object import parse_object, repaired_object
-from millstream_server.logs.fields.line_time import MAY_HAVE_TIME
+from millstream_server.logs.fields.parsing.json_object import parse_object, repaired_object
+from millstream_server.logs.fields.times.line_time import MAY_HAVE_TIME
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.formats.times import SECOND_NS, TIME, parse_time_ns
 

@@ -32,10 +32,10 @@ class UnwrappedLines:
 
     def _unwrap(self) -> None:
         size = len(self.texts)
-        suspects = where(may_be_wrapped, dict(enumerate(self.texts)))
-        inner_texts, wrappers = container_lines(suspects)
+        candidates = where(may_be_wrapped, dict(enumerate(self.texts)))
+        inner_texts, wrappers = container_lines(candidates)
         # An unusual line may belong to any stream, so all streams restart there.
-        unusual = dict.fromkeys(without(suspects, inner_texts), "")
+        unusual = dict.fromkeys(without(candidates, inner_texts), "")
         is_unusual = list(map(unusual.__contains__, range(size)))
         sections = accumulate(map(or_, is_unusual, [False, *is_unusual]))
         self.texts = list(map((inner_texts | unusual).get, count(), self.texts))

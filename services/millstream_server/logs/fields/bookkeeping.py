@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from millstream_server.logs.fields.members import NESTED
+from millstream_server.logs.fields.extraction.members import NESTED
 
 BOOKKEEPING = re.compile(
     r"^(severity_(number|text)|observed_time|trace_(flags|state)|scope_version"

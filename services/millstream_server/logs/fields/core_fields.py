@@ -16,27 +16,31 @@ from typing import Any
 import msgspec
 
 from millstream.v1 import search_service_pb2 as pb
-from millstream_server.logs.fields.exceptions import ParsedException, exceptions_in
-from millstream_server.logs.fields.frame_folders import without_folders
-from millstream_server.logs.fields.ids import normalized_id, request_id_of
-from millstream_server.logs.fields.json_object import RepeatedValues
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.layer_levels import layer_rank
-from millstream_server.logs.fields.layers import LOGFMT, Layer
-from millstream_server.logs.fields.levels import LEVEL, shown_level
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import Fields, as_text
-from millstream_server.logs.fields.pairs import parse_pairs
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import (
+from millstream_server.logs.fields.extraction.layer_levels import layer_rank
+from millstream_server.logs.fields.extraction.locations import (
+    FieldLocation,
     Kind,
     Occurrence,
-    Place,
     Position,
     Source,
 )
-from millstream_server.logs.fields.precedence import layer_order, shown_layer_count, shown_times
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.members import Fields, as_text
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL, shown_level
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.precedence import (
+    layer_order,
+    shown_layer_count,
+    shown_times,
+)
+from millstream_server.logs.fields.own_values.values import LineValues
+from millstream_server.logs.fields.parsing.json_object import RepeatedValues
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.parsing.layers import LOGFMT, Layer
+from millstream_server.logs.fields.parsing.pairs import parse_pairs
+from millstream_server.logs.fields.stack_traces.exceptions import ParsedException, exceptions_in
+from millstream_server.logs.fields.stack_traces.frame_folders import without_folders
+from millstream_server.logs.fields.traces.ids import normalized_id, request_id_of
 from millstream_server.logs.formats.level_names import standard_name
 from millstream_server.logs.formats.rows import TextFormat
 from millstream_server.logs.formats.stack_traces import stack_trace_in
@@ -133,9 +137,9 @@ def interpret(
         value = shown_level(values) if field is LEVEL else _shown_value(field, values)
         if value is not None and (converted := _CORE_FIELDS[field](value)) is not None:
             core[field.name] = converted
-        for place, value in values.occurrences:
-            if place.source is (Source.LAYER if shown else Source.PAIR) and _is_single(place):
-                members[place.depth].setdefault(field, (place, value))
+        for location, value in values.occurrences:
+            if location.source is (Source.LAYER if shown else Source.PAIR) and _is_single(location):
+                members[location.depth].setdefault(field, (location, value))
     layers = shown or [Layer(LOGFMT, line.pairs().pairs)]
     remaining = [
         _other_fields(layers[depth], members[depth], core, timestamp_ms)
@@ -201,14 +205,14 @@ def _shown_value(field: LineField, values: LineValues) -> Any:
     if field is _TIME:
         times = shown_times(values.own, values.found(with_mentions=True))
         found = (each for each in times if isinstance(each[1], _SCALARS) and _time(each[1]))
-    for place, value in found:
-        if place.position is not Position.ELEMENT and place.source not in _TEXT_SOURCES:
+    for location, value in found:
+        if location.position is not Position.ELEMENT and location.source not in _TEXT_SOURCES:
             return value
     return None
 
 
-def _is_single(place: Place) -> bool:
-    return place.position is Position.FIRST and place.kind in (Kind.SCALAR, Kind.ZERO_ID)
+def _is_single(location: FieldLocation) -> bool:
+    return location.position is Position.FIRST and location.kind in (Kind.SCALAR, Kind.ZERO_ID)
 
 
 def _other_fields(
@@ -224,10 +228,10 @@ def _other_fields(
             del other[key]
     # A message that is an object or an array stays whole, and so do the aliases beside it.
     has_body = type(other.get(MESSAGE)) in (dict, list)
-    for field, (place, value) in members.items():
-        is_shown = place.kind is Kind.ZERO_ID or _is_shown(field, value, core, timestamp_ms)
-        if is_shown and not (has_body and MESSAGE in (field.name, place.path[0])):
-            _remove(other, place.path)
+    for field, (location, value) in members.items():
+        is_shown = location.kind is Kind.ZERO_ID or _is_shown(field, value, core, timestamp_ms)
+        if is_shown and not (has_body and MESSAGE in (field.name, location.path[0])):
+            _remove(other, location.path)
     return other
 
 
@@ -266,10 +270,10 @@ def _repeats(local_time: str, timestamp_ms: int | None) -> bool:
 def _remove_repetitions(other: Fields, exception: str) -> None:
     """Remove the attributes from which OTLP's field ``exception`` was built."""
     for field in _EXCEPTION_PARTS:
-        for place, value in field.occurrences_in(other):
-            is_text = place.position is Position.FIRST and type(value) is str
+        for location, value in field.occurrences_in(other):
+            is_text = location.position is Position.FIRST and type(value) is str
             if is_text and value.strip() in exception:
-                _remove(other, place.path)
+                _remove(other, location.path)
 
 
 def _without_repetitions(event: Any, exception: str) -> Any:

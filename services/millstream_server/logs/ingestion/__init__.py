@@ -12,7 +12,8 @@ a push of Loki passes through these modules::
     loki/storing        gives the lines their headers, a whole stream at a time
     writer              publishes the lines to the leaders of their partitions
 
-``node.log_receivers`` has the table of the protocols on the gRPC ports. Syslog has its own ports.
+``node.network.log_receivers`` has the table of the protocols on the gRPC ports. Syslog has its own
+ports.
 
 An error about an invalid request names a field or a position. It never quotes a value, which no
 policy has masked yet.

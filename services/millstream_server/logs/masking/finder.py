@@ -22,7 +22,7 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any
 
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.masking import json_text
 from millstream_server.logs.masking.annotated_variables import ARROW_HINT, annotated_variables
 from millstream_server.logs.masking.byte_arrays import ByteArray

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any
 
-from millstream_server.logs.fields.json_access import requests_in
-from millstream_server.logs.fields.keys import BYTES_KEY, MESSAGE
-from millstream_server.logs.fields.layers import ABSENT_VALUES, Layer
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.json_access import requests_in
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY, MESSAGE
+from millstream_server.logs.fields.parsing.layers import ABSENT_VALUES, Layer
 from millstream_server.logs.fields.version_1.former_line import FormerLine
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat

@@ -6,7 +6,7 @@ A comma or a quote at the end of such a value belongs to the value. The password
 
 from functools import cached_property
 
-from millstream_server.logs.fields.pairs import PAIR_NAME, WHOLE_LOGFMT
+from millstream_server.logs.fields.parsing.pairs import PAIR_NAME, WHOLE_LOGFMT
 from millstream_server.logs.masking.expressions import compiled
 from millstream_server.logs.masking.pair_syntax import PairStart
 

@@ -13,7 +13,7 @@ the rest would leak.
 import re
 from typing import NamedTuple
 
-from millstream_server.logs.fields.pairs import (
+from millstream_server.logs.fields.parsing.pairs import (
     DOUBLE_QUOTED_FORMS,
     OPENING_BRACKETS,
     PAIR_NAME,

@@ -59,7 +59,7 @@ def may_hide_lines(stored: Iterable[ParserRecord], rule: ParserRule) -> bool:
     The condition ``host=web1`` tests the host that sent a line. A search for it sees the field
     that a parser took from ``<host>`` in its text instead, and so it misses lines.
     """
-    from millstream_server.logs.fields.line_field import LineField
+    from millstream_server.logs.fields.own_values.line_field import LineField
 
     tested = {
         name

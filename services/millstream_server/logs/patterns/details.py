@@ -7,8 +7,8 @@ raises all of its own errors in one function, so the detail is their code.
 
 import re
 
-from millstream_server.logs.fields.exceptions import ParsedException
-from millstream_server.logs.fields.frame_folders import file_label
+from millstream_server.logs.fields.stack_traces.exceptions import ParsedException
+from millstream_server.logs.fields.stack_traces.frame_folders import file_label
 
 SERVER_ERROR = "5xx"
 # The exceptions that clients raise for an error response. Other packages have an HTTPError that a

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from millstream_server.logs.fields.exceptions import ParsedException
+from millstream_server.logs.fields.stack_traces.exceptions import ParsedException
 from millstream_server.logs.patterns.details import SERVER_ERROR
 from millstream_server.logs.patterns.signatures import Signature
 

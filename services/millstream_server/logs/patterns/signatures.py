@@ -10,17 +10,17 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from millstream_server.logs.fields.core_fields import EXCEPTION, raised_in, shown_layers
-from millstream_server.logs.fields.exceptions import ParsedException
-from millstream_server.logs.fields.frame_folders import without_folders
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.layers import Layer
-from millstream_server.logs.fields.levels import LEVEL, named_rank
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import Fields
-from millstream_server.logs.fields.occurrences import in_headers, in_layers
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Occurrence
-from millstream_server.logs.fields.precedence import first_text
+from millstream_server.logs.fields.extraction.locations import Occurrence
+from millstream_server.logs.fields.extraction.members import Fields
+from millstream_server.logs.fields.extraction.occurrences import in_headers, in_layers
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL, named_rank
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.precedence import first_text
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.parsing.layers import Layer
+from millstream_server.logs.fields.stack_traces.exceptions import ParsedException
+from millstream_server.logs.fields.stack_traces.frame_folders import without_folders
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.formats.text import visible_text
@@ -224,8 +224,8 @@ def is_telling(key: str) -> bool:
 def _reasons_in(layers: list[Layer]) -> Iterator[Occurrence]:
     """Yield the occurrences of ``REASONS``, as if these were the aliases of one field."""
     for alias, field in enumerate(REASONS):
-        for place, value in in_layers(field, layers):
-            yield place._replace(alias=alias), value
+        for location, value in in_layers(field, layers):
+            yield location._replace(alias=alias), value
 
 
 def _members(fields: dict[str, Any], parent: str, depth: int) -> Iterator[str]:

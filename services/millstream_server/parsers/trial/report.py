@@ -9,10 +9,10 @@ from typing import NamedTuple
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.entries.joining import stands_alone
 from millstream_server.logs.entries.time_conventions import TimeConventions
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_time import line_time_ns
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.times.line_time import line_time_ns
 from millstream_server.logs.formats.level_names import standard_name
 from millstream_server.logs.formats.time_zones import zone_named
 from millstream_server.logs.formats.times import SECOND_NS

@@ -5,8 +5,8 @@ from typing import Any
 
 from msgspec import msgpack
 
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 from millstream_server.logs.masking.replacements import REPLACEMENT_PREFIX
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.mask_checks.messages import Comparison

@@ -18,7 +18,7 @@ import numpy as np
 from millstream.record.dead_letters import ORIGIN_HEADERS
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.derived_fields.fields import PrefixedField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
 from millstream_server.policies.rewriting.messages import (
     ERRORS_QUERY,

@@ -11,7 +11,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream.v1.broker_service_pb2 import SubscribedRecord
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.groups.skipped_records import is_from_skip
-from millstream_server.logs.fields.ids import TRACEPARENT_NAME, hexadecimal_id, normalized_id
+from millstream_server.logs.fields.traces.ids import TRACEPARENT_NAME, hexadecimal_id, normalized_id
 from millstream_server.records.copies import origin_of
 from millstream_server.records.progress import FoundLetter
 from millstream_server.runtime.rpc.callers import Caller

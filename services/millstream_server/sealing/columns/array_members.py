@@ -12,8 +12,8 @@ import numpy as np
 from millstream_server.logs.columns.cells import IRREGULAR, Booleans
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.members import first_keys
-from millstream_server.logs.fields.places import Position
+from millstream_server.logs.fields.extraction.locations import Position
+from millstream_server.logs.fields.extraction.members import first_keys
 
 
 def table_for_columns(lines: ParsedLines, names: Sequence[str], *, has_tallies: bool) -> FieldTable:
@@ -34,4 +34,4 @@ def table_for_columns(lines: ParsedLines, names: Sequence[str], *, has_tallies: 
 
 def _rows_with_elements(lines: ParsedLines, name: str) -> Booleans:
     column = lines.column(name)
-    return column.rows_with(column.where(lambda place, _: place.position is Position.ELEMENT))
+    return column.rows_with(column.where(lambda location, _: location.position is Position.ELEMENT))

@@ -29,7 +29,7 @@ from millstream_server.logs.columns.cells import Booleans, Cell
 from millstream_server.logs.columns.lists import Objects, identical_to, integers_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers, group_rows
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.cells import main_cell
+from millstream_server.logs.fields.own_values.cells import main_cell
 from millstream_server.sealing.columns.notes import (
     IRREGULAR_NOTE,
     NO_NOTE,

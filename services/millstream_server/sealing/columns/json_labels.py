@@ -33,7 +33,7 @@ from millstream_server.logs.fields.bulk.label_states import (
     row_kinds,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.streams import JSON_OBJECT_FIELD, JSON_PREFIX
+from millstream_server.logs.fields.loki.streams import JSON_OBJECT_FIELD, JSON_PREFIX
 
 # The cell of ``JSON_OBJECT_FIELD`` for each kind of row.
 _KIND_CELLS: Sequence[Cell] = ("true", None, IRREGULAR)

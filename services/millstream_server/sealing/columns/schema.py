@@ -8,7 +8,7 @@ from zlib import crc32
 
 import msgspec
 
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 
 Kind = Literal["text", "integer", "float"]

@@ -8,8 +8,8 @@ from functools import cache
 
 from msgspec import Struct
 
-from millstream_server.logs.fields.layer_levels import CODED_LEVELS
-from millstream_server.logs.fields.layers import KEYED_ROWS
+from millstream_server.logs.fields.extraction.layer_levels import CODED_LEVELS
+from millstream_server.logs.fields.parsing.layers import KEYED_ROWS
 from millstream_server.logs.formats.level_names import LEVELS, RANKS
 from millstream_server.logs.formats.rows import AccessFormat, Format, JsonFormat, TextFormat
 from millstream_server.logs.formats.table import ACCESS_FORMATS, ALIASES, JSON_FORMATS, TEXT_FORMATS

@@ -22,7 +22,7 @@ from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
 from millstream_server.logs.fields.bulk.members.flat import MISSING, ListedMembers
-from millstream_server.logs.fields.layers import TIMED_TEXT
+from millstream_server.logs.fields.parsing.layers import TIMED_TEXT
 
 
 class ExaminedTexts(NamedTuple):

@@ -27,7 +27,7 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
 from millstream_server.logs.fields.corrections.steps import has_corrections
-from millstream_server.logs.fields.keys import SERVICE
+from millstream_server.logs.fields.parsing.keys import SERVICE
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.parsers.definitions.rule import FieldTest, ParserRule
 from millstream_server.logs.parsers.matching.compiled_rule import STATUS_FORMAT

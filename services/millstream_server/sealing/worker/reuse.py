@@ -12,8 +12,8 @@ from typing import NamedTuple
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.schema import FieldColumn
+from millstream_server.sealing.format_changes.doubtful_groups import DoubtfulGroups
 from millstream_server.sealing.format_changes.parser_changes import file_changes
-from millstream_server.sealing.format_changes.suspects import SuspectGroups
 from millstream_server.sealing.index.layout import Bitmap
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import Summaries, field_columns, read_index
@@ -50,15 +50,16 @@ class ReusableGroups:
         summaries = self._index.summaries[group] if self._index.summaries else None
         if summaries and not summaries.streams:
             summaries = None
-        if self._suspects and group in self._suspects.numbers:
-            if self._suspects.outdated_in(self._sealed, group).any():
+        if self._doubtful and group in self._doubtful.numbers:
+            if self._doubtful.outdated_in(self._sealed, group).any():
                 return ReusableParts(bitmap=bitmap)
-            if summaries and not summaries.starts:  # Every later change would suspect it again.
+            # Without start summaries, every later change would make it doubtful again.
+            if summaries and not summaries.starts:
                 summaries = None
         return ReusableParts(self._columns, bitmap, summaries)
 
     @cached_property
-    def _suspects(self) -> SuspectGroups | None:
+    def _doubtful(self) -> DoubtfulGroups | None:
         changes = file_changes(self._sealed.manifest.parser, self._parsers)
         if changes is None:
             return None
@@ -66,5 +67,5 @@ class ReusableGroups:
             suppress(OSError, UnusableIndexError),
             closing(self._files.open(self._index_path, read_only=True)) as file,
         ):
-            return SuspectGroups(changes, self._sealed, SearchIndex(file, self._sealed.id))
-        return SuspectGroups(changes, self._sealed, None)
+            return DoubtfulGroups(changes, self._sealed, SearchIndex(file, self._sealed.id))
+        return DoubtfulGroups(changes, self._sealed, None)

@@ -25,7 +25,7 @@ from millstream_server.logs.derived_fields.fields import (
     derived_field,
     field_for,
 )
-from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.search.language.needs import Need, need_to_match, needs_of
 from millstream_server.search.language.parser import extractions_in, parse_query, split_positions
 from millstream_server.search.language.positions import POSITION_NAMES

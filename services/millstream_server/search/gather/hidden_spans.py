@@ -10,7 +10,7 @@ from functools import cache
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import extracted_names
-from millstream_server.logs.fields.spans import SPAN_FILTER, SPAN_FILTER_FIELDS
+from millstream_server.logs.fields.traces.spans import SPAN_FILTER, SPAN_FILTER_FIELDS
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.language.parser import (
     QueryError,

@@ -33,7 +33,7 @@ from typing import NamedTuple
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.gather.position import HitPosition, PartitionRange
 from millstream_server.search.language.positions import Positions, everywhere
 

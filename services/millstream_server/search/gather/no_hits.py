@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import with_extractions
-from millstream_server.logs.fields.names import KEY
+from millstream_server.logs.fields.extraction.names import KEY
 from millstream_server.search.language.needs import Need, needs_of
 from millstream_server.search.language.parser import (
     QueryError,

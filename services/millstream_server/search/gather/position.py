@@ -17,7 +17,7 @@ from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_name import NAME_CHARACTERS_MAX
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 
 _PARTITIONS_MAX = 100_000
 _TOPIC_ID_BYTES = 16

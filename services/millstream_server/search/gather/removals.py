@@ -18,8 +18,8 @@ from millstream_metadata.image import Image, TopicState
 from millstream_metadata.topics.topic_config import settings
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.topic_scope import Scope
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.runtime.text.log_topics import LogTopics, selects
 from millstream_server.search.language.parser import QueryError, required_terms

@@ -22,9 +22,8 @@ from typing import NamedTuple
 
 from millstream.record.reserved_headers import RESERVED_HEADERS
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.fields.any_depth import spelled_keys
-from millstream_server.logs.fields.decoded_line import DecodedLine
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
+from millstream_server.logs.fields.own_values.any_depth import spelled_keys
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.parser import (

@@ -16,7 +16,7 @@ from millstream_server.logs.derived_fields.fields import (
     field_named,
     shown_name_of,
 )
-from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import quoted_name
 

@@ -39,8 +39,8 @@ from millstream_server.logs.derived_fields.fields import (
     field_for,
     shown_name_of,
 )
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.language import foreign_syntax, positions
 from millstream_server.search.language.pasted_json import PastedJson, pasted_json_at

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from msgspec.json import encode
 
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, SERVICE_LABELS
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, SERVICE_LABELS
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext

@@ -8,8 +8,8 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
     SearchSpanResponse,
 )
 from millstream_server.logs.derived_fields.fields import DURATION
-from millstream_server.logs.fields.numbers import NUMBER_MARK, unmarked
-from millstream_server.logs.fields.streams import DERIVED_FROM
+from millstream_server.logs.fields.loki.streams import DERIVED_FROM
+from millstream_server.logs.fields.parsing.numbers import NUMBER_MARK, unmarked
 from millstream_server.search.language.parser import parse_query, split_positions
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.older_versions.messages_0_4 import TYPED_SCAN_VERSION

@@ -6,7 +6,7 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanResponse
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 
 # This work runs on the event loop, so it proceeds in steps of this size and skips larger hits.
 _STEP_BYTES = 16 * 1024

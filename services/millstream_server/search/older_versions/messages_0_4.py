@@ -67,9 +67,9 @@ async def ask_leader(
     return response
 
 
-async def serve_untyped(search: _Call, carrier: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
+async def serve_untyped(search: _Call, received: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
     """Run a request without a known kind, and respond in the untyped form. Raises ServiceError."""
-    untyped = _recast(carrier, UntypedSpanRequest)
+    untyped = _recast(received, UntypedSpanRequest)
     if len(UnknownFieldSet(untyped)):  # A later version has asked for a new kind of result.
         raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to run this search")
     request = _typed_request(untyped)
@@ -195,11 +195,11 @@ def _untyped_response(
 
 
 def _typed_response(
-    carrier: pb.SearchSpanResponse, request: pb.SearchSpanRequest
+    received: pb.SearchSpanResponse, request: pb.SearchSpanRequest
 ) -> pb.SearchSpanResponse:
-    if not len(UnknownFieldSet(carrier)):  # Hits are the same in both forms.
-        return carrier
-    untyped = _recast(carrier, UntypedSpanResponse)
+    if not len(UnknownFieldSet(received)):  # Hits are the same in both forms.
+        return received
+    untyped = _recast(received, UntypedSpanResponse)
     response = _common_fields(untyped, pb.SearchSpanResponse)
     if untyped.HasField("fields"):
         response.fields.CopyFrom(untyped.fields)

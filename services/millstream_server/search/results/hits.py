@@ -13,9 +13,9 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import Extraction, extracted_names
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.core_fields import CORE_NAMES, interpret
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.spans import is_received_span
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.traces.spans import is_received_span
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.language.parser import extractions_in
 from millstream_server.search.results.decoded_parts import add_decoded_parts

@@ -11,8 +11,8 @@ from msgspec import Struct, msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.messages import searched_times

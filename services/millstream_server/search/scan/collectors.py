@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.scan.source import StreamSink
 from millstream_server.search.terms.term import Term
 from millstream_server.storage.batches.kafka_records import Fields

@@ -15,10 +15,10 @@ from millstream_server.logs.columns.lists import booleans_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.derived_fields.fields import OWN_LEVEL
 from millstream_server.logs.fields.bulk.origins import label_fields
-from millstream_server.logs.fields.counted_texts import is_json_number
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.names import KEY, TOPIC
-from millstream_server.logs.fields.places import Position, Role
+from millstream_server.logs.fields.extraction.locations import Position, Role
+from millstream_server.logs.fields.extraction.names import KEY, TOPIC
+from millstream_server.logs.fields.own_values.counted_texts import is_json_number
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.counting.bulk import other_notations
 from millstream_server.search.scan.counting.columns import has_occurrences, needs_occurrences
@@ -151,7 +151,7 @@ def _in_arrays(
         lines = (rows if len(candidates) == len(rows) else rows.take(candidates)).lines
         counts[candidates] = 0
         for column in map(lines.column, names):
-            is_element = column.where(lambda place, _: place.position is Position.ELEMENT)
+            is_element = column.where(lambda location, _: location.position is Position.ELEMENT)
             counts[candidates] += column.rows_with(is_element)
     return counts >= count_min
 

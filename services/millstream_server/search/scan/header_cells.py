@@ -13,7 +13,7 @@ import numpy as np
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.fields.bulk.model.raw_lines import event_rows
 from millstream_server.logs.fields.bulk.unparsed import in_envelopes, partial_table
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.filtering.line_block import is_most
 from millstream_server.search.scan.literal_rows import has_literal_in_value

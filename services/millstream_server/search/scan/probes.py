@@ -16,9 +16,9 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import MatchVerdict
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import number_in
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.scan.compiled import CompiledFilter, compiled
 from millstream_server.search.scan.literal_rows import rows_with_literals

@@ -21,10 +21,9 @@ from millstream_server.logs.fields.bulk.model.raw_lines import event_rows
 from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.origins import RowOrigins, label_fields
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines, has_cells
-from millstream_server.logs.fields.decoded_line import DecodedLine
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import PUSHED_FIELD, derived_nanos, record_nanos
+from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
+from millstream_server.logs.fields.loki.streams import PUSHED_FIELD, derived_nanos, record_nanos
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.schemas.decoding.registry import NO_SCHEMAS, Schemas
 from millstream_server.search.scan.record_block import RecordBlock

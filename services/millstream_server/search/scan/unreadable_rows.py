@@ -14,7 +14,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX, shown_name_of
-from millstream_server.logs.fields.names import KEY
+from millstream_server.logs.fields.extraction.names import KEY
 from millstream_server.schemas.decoding.columns import binary_key_ids, prefix_ids
 from millstream_server.schemas.decoding.records import decode_record
 from millstream_server.schemas.decoding.registry import Schemas

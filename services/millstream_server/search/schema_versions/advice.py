@@ -7,8 +7,8 @@ from functools import cached_property
 from typing import NamedTuple, Protocol
 
 from millstream_server.logs.derived_fields.fields import WRITTEN_PREFIX, shown_name_of
-from millstream_server.logs.fields.numbers import number_in
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.search.language.parser import spelled_terms, split_positions
 from millstream_server.search.schema_versions.model import ANY_KEY, FieldChange
 from millstream_server.search.statistics.names import parse_statistic, with_field

@@ -7,7 +7,7 @@ from contextlib import suppress
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.spans import span_duration_ms
+from millstream_server.logs.fields.traces.spans import span_duration_ms
 from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller

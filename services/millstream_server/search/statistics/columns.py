@@ -15,7 +15,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.columns.table import FieldTable, Floats, Integers, group_rows
-from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.search.statistics import percentiles
 from millstream_server.search.statistics.distinct import hash_of
 from millstream_server.search.statistics.field_values import (

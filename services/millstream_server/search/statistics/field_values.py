@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from millstream.v1.search_service_pb2 import SearchStatistic
 from millstream_server.logs.columns.cells import CellReadings
-from millstream_server.logs.fields.ids import normalized_id
+from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.search.statistics.distinct import DistinctValues, hash_of
 from millstream_server.search.statistics.names import Statistic
 from millstream_server.search.statistics.percentiles import Distribution

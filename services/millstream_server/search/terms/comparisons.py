@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.columns.text_tests import CellTest, NumberBound, TextPattern, TextTest
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.terms.field_term import ValueTerm
 from millstream_server.search.terms.time_values import bound_in, time_in

@@ -18,11 +18,11 @@ from math import prod
 from typing import Any, NamedTuple, Protocol
 
 from millstream_server.logs.derived_fields.fields import WrittenField
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import Path, as_text
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Position, Source
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.locations import Position, Source
+from millstream_server.logs.fields.extraction.members import Path, as_text
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import LineValues
 from millstream_server.search.terms.groups import Labeller, label_for, labeller_for, labels_in
 from millstream_server.search.terms.values import digest
 
@@ -143,10 +143,10 @@ class LineShares:
             values = field.source.read(self._line)
         elif values.rank is not None:  # A line has one level.
             return None
-        places = {(each.source, each.position, each.depth, each.path) for each, _ in values.own}
-        if len(places) != 1:
+        locations = {(each.source, each.position, each.depth, each.path) for each, _ in values.own}
+        if len(locations) != 1:
             return None
-        [(source, position, depth, path)] = places
+        [(source, position, depth, path)] = locations
         is_element = source is Source.LAYER and position is Position.ELEMENT
         return (depth, path) if is_element and len(path) <= _PATH_KEYS_MAX else None
 
@@ -252,7 +252,9 @@ def _measured_text(text: str | None, labeller: Labeller, *, is_distinct: bool) -
 
 
 def _has_elements(values: LineValues) -> bool:
-    return len(values.own) > 1 or any(place.position is Position.ELEMENT for place, _ in values.own)
+    return len(values.own) > 1 or any(
+        location.position is Position.ELEMENT for location, _ in values.own
+    )
 
 
 def _elements(array: list[Any]) -> Iterator[Any]:

@@ -1,8 +1,8 @@
 """The terms that find one value of a field."""
 
 from millstream_server.logs.columns.text_tests import TextTest
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import scientific_parts
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import scientific_parts
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.terms.field_term import ValueTerm

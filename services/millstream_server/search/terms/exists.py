@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.terms.field_term import FieldTerm
 

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Self
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.columns.text_tests import CellTest, TextTest
 from millstream_server.logs.derived_fields.fields import DerivedField, ExtractedField
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import own_text
 from millstream_server.logs.fields.spelling.field_literals import required_for_field
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.values import own_text
 from millstream_server.search.terms.patterns import Regex
 from millstream_server.search.terms.term import FieldCondition, Term, ValueKind
 
@@ -126,8 +126,8 @@ class OwnValueTerm(FieldTerm):
         return _either(own, self._in_any_text.decide_occurrences(table))
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        for place, value in self.field.read(line).own:
-            if value != "" and self.text_test.accepts(own_text(place, value)):
+        for location, value in self.field.read(line).own:
+            if value != "" and self.text_test.accepts(own_text(location, value)):
                 yield str(as_text(value))
 
 

@@ -7,14 +7,18 @@ it, or a time in another notation. A count cannot list all of these, so it has a
 from collections.abc import Callable, Sequence
 
 from millstream_server.logs.derived_fields.fields import PATTERN, KeyField
-from millstream_server.logs.fields.counted_texts import counted_text, is_json_number
-from millstream_server.logs.fields.levels import usual_name
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.names import KEY
-from millstream_server.logs.fields.numbers import unmarked, without_padding, without_zero_sign
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.extraction.names import KEY
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.counted_texts import counted_text, is_json_number
+from millstream_server.logs.fields.own_values.levels import usual_name
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import LineValues
+from millstream_server.logs.fields.parsing.numbers import (
+    unmarked,
+    without_padding,
+    without_zero_sign,
+)
 from millstream_server.logs.formats.level_names import rank_of, standard_name
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.terms.values import (

@@ -6,21 +6,21 @@ from typing import TYPE_CHECKING, Any
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.columns.text_tests import CellTest, TextPattern, TextTest
-from millstream_server.logs.fields.counted_texts import is_json_number
-from millstream_server.logs.fields.levels import usual_name
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.names import KEY
-from millstream_server.logs.fields.numbers import (
+from millstream_server.logs.fields.extraction.locations import FieldLocation
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.extraction.names import KEY
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.counted_texts import is_json_number
+from millstream_server.logs.fields.own_values.levels import usual_name
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import own_text
+from millstream_server.logs.fields.parsing.numbers import (
     number_in,
     unmarked,
     without_padding,
     without_zero_sign,
 )
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Place
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.values import own_text
 from millstream_server.search.terms.equals import Equals
 from millstream_server.search.terms.field_term import OwnValueTerm
 from millstream_server.search.terms.groups import counted_label, event_label, has_exact_values
@@ -69,7 +69,7 @@ class InGroup(OwnValueTerm):
 
     def matches(self, line: ParsedLine) -> bool:
         own = self.field.read(line).own
-        accepted = (self._accepts_value(line, place, value) for place, value in own)
+        accepted = (self._accepts_value(line, location, value) for location, value in own)
         is_own = any(accepted) if own else self._accepts("")
         if not is_own and self.field.name == KEY and line.is_event and line.key is not None:
             is_own = self._accepts_text(line.key.decode("utf-8", "replace"), is_exact=True)
@@ -80,14 +80,14 @@ class InGroup(OwnValueTerm):
 
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
         verdict = self._for_any_type(super().decide_occurrences(table), table.counted_cells.test)
-        if any(place.is_event_key for place in table.places):
+        if any(location.is_event_key for location in table.locations):
             in_any_text = table.accepted_by(self.text_test, with_mentions=False)
             return verdict._replace(possible=verdict.possible | in_any_text)
         return verdict
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        for place, value in self.field.read(line).own:
-            if value != "" and self._accepts_value(line, place, value):
+        for location, value in self.field.read(line).own:
+            if value != "" and self._accepts_value(line, location, value):
                 yield str(as_text(value))
 
     def accepts_label(self, label: str, *, is_exact: bool) -> bool:
@@ -118,10 +118,10 @@ class InGroup(OwnValueTerm):
             results.add(self.accepts_label("" if text else EMPTY_TEXT, is_exact=True))
         return len(results) > 1
 
-    def _accepts_value(self, line: ParsedLine, place: Place, value: Any) -> bool:
+    def _accepts_value(self, line: ParsedLine, location: FieldLocation, value: Any) -> bool:
         if line.is_event and value in (None, ""):
             return self.accepts_label(event_label(value), is_exact=True)
-        text = str(own_text(place, value))
+        text = str(own_text(location, value))
         if (
             line.is_event
             and is_json_number(value)
@@ -129,7 +129,7 @@ class InGroup(OwnValueTerm):
         ):
             return True
         is_exact = has_exact_values(self.field, line)
-        if is_json_number(value) and place.rank is None and self._accepts_number(text):
+        if is_json_number(value) and location.rank is None and self._accepts_number(text):
             return True
         is_text = not (is_json_number(value) and has_other_notation(text))
         return is_text and self._accepts_text(text, is_exact=is_exact)

@@ -3,8 +3,8 @@
 import operator
 
 from millstream_server.logs.columns.text_tests import TextTest
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.field_literals import unnamed_level_literals
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.formats.folding import fold

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.fields.any_depth import texts_at_any_depth
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.any_depth import texts_at_any_depth
 from millstream_server.search.terms.equals import Equals
 from millstream_server.search.terms.term import FieldCondition
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import reduce
 
 from millstream_server.logs.columns.cells import Booleans, CellTable, MatchVerdict
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.terms.term import FieldCondition, Term
 

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import WRITTEN_PREFIX
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.terms.elements import (
     GROUPS_PER_LINE_MAX,

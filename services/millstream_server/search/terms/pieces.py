@@ -13,10 +13,10 @@ from functools import partial
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import DerivedField
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Position, Source
+from millstream_server.logs.fields.extraction.locations import Position, Source
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
 from millstream_server.search.terms.field_term import FieldTerm
@@ -87,8 +87,8 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
 
 def _is_field_of_complete_event(piece: ParsedLine, field: LineField) -> bool:
     values = field.read(piece)
-    is_in_layer = any(place.source in _IN_LAYERS for place, _ in values.own)
-    is_repeated = any(place.position is Position.REPEATED for place, _ in values.occurrences)
+    is_in_layer = any(location.source in _IN_LAYERS for location, _ in values.own)
+    is_repeated = any(location.position is Position.REPEATED for location, _ in values.occurrences)
     return is_in_layer and not is_repeated and _is_complete_event(piece)
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.terms.field_term import ValueTerm
 from millstream_server.search.terms.patterns import Regex

@@ -10,8 +10,8 @@ from typing import Any
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.columns.text_tests import TextTest
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.formats.folding import fold, unfolded
 from millstream_server.logs.formats.text import without_surrogates

@@ -10,8 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from millstream_server.logs.columns.cells import Booleans, CellTable, MatchVerdict
-from millstream_server.logs.fields.decoded_line import DecodedLine
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.masking.replacements import REPLACEMENT_PREFIX
 from millstream_server.logs.masking.rule import MaskRule, check_rule

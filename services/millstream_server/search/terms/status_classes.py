@@ -3,7 +3,7 @@
 import re
 
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.terms.field_term import ValueTerm
 from millstream_server.search.terms.values import normalized
 

@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import PATTERN, field_for
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.signatures import Signature, former_text, signature_of

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from typing import Literal, NamedTuple, Protocol
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
 
 ValueKind = Literal["exists", "text", "number", "level"]

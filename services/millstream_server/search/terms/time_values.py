@@ -2,7 +2,7 @@
 
 import re
 
-from millstream_server.logs.fields.numbers import number_in
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.formats.times import parse_time_ns
 
 # ISO 8601 with a lower precision than seconds: a month, a day, an hour or a minute.

@@ -4,10 +4,14 @@ import re
 from uuid import UUID
 
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest, escaped
-from millstream_server.logs.fields.ids import hexadecimal_id, normalized_id, shortest_spelling
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import scientific_parts
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import scientific_parts
 from millstream_server.logs.fields.spelling.requirements import Requirements
+from millstream_server.logs.fields.traces.ids import (
+    hexadecimal_id,
+    normalized_id,
+    shortest_spelling,
+)
 from millstream_server.search.terms.field_term import ValueTerm
 from millstream_server.search.terms.values import normalized, pattern_of_equals
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Role, Source
+from millstream_server.logs.fields.extraction.locations import Role, Source
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not
@@ -37,7 +37,7 @@ class _IsParameter(FieldTerm):
     """Matches if a parameter of a URL supplies the own value of a field."""
 
     def matches(self, line: ParsedLine) -> bool:
-        return any(place.source is Source.PARAMETER for place, _ in self.field.read(line).own)
+        return any(location.source is Source.PARAMETER for location, _ in self.field.read(line).own)
 
     def decide(self, table: CellTable) -> MatchVerdict:
         """Decide nothing, because a cell does not show the source of its value."""
@@ -45,7 +45,9 @@ class _IsParameter(FieldTerm):
 
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
         matches = table.rows_with(
-            table.where(lambda place, role: role is Role.OWN and place.source is Source.PARAMETER)
+            table.where(
+                lambda location, role: role is Role.OWN and location.source is Source.PARAMETER
+            )
         )
         return MatchVerdict(matches, matches | table.is_unread)
 

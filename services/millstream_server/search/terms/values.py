@@ -14,7 +14,7 @@ from decimal import Decimal
 from hashlib import blake2b
 
 from millstream_server.logs.columns.text_tests import TextPattern, escaped
-from millstream_server.logs.fields.numbers import (
+from millstream_server.logs.fields.parsing.numbers import (
     in_group_notation,
     in_plain_notation,
     number_in,

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest, escaped
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.terms.field_term import ValueTerm

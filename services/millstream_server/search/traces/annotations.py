@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 from msgspec import Raw, Struct
 
-from millstream_server.logs.fields.ids import normalized_id
+from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.logs.formats.times import zoned_time_ns
 from millstream_server.search.traces.texts import NAME_LENGTH_MAX, first_line, one_line, pairs_of
 

@@ -9,7 +9,7 @@ from millstream.v1.search_traces_pb2 import GetTraceRequest
 from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.derived_fields.fields import DURATION
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.results.hits import HitSelection

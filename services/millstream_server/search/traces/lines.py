@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.traces.parents import SpanForest
 from millstream_server.search.traces.rows import Row
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from millstream_server.logs.fields.ids import (
+from millstream_server.logs.fields.traces.ids import (
     DECIMAL_ID_NAME,
     ID_NAMES,
     TRACE_ID_NAMES,

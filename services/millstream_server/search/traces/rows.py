@@ -10,16 +10,16 @@ from millstream.v1 import search_traces_pb2 as pb
 from millstream.v1.search_service_pb2 import LogLine, SearchHit
 from millstream_server.logs.derived_fields.fields import DURATION
 from millstream_server.logs.fields.bookkeeping import is_bookkeeping
-from millstream_server.logs.fields.exceptions import exceptions_in
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.ids import (
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.stack_traces.exceptions import exceptions_in
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.traces.ids import (
     ID_NAMES,
     TRACEPARENT_NAME,
     normalized_id,
     traceparent_ids,
 )
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.spans import may_be_span
+from millstream_server.logs.fields.traces.spans import may_be_span
 from millstream_server.logs.formats.times import SECOND_NS, zoned_time_ns
 from millstream_server.search.traces.annotations import Event, Link, events_in, links_in
 from millstream_server.search.traces.texts import (

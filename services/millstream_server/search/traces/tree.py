@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
 from millstream.v1 import search_traces_pb2 as pb
-from millstream_server.logs.fields.ids import normalized_id
+from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.logs.formats.times import SECOND_NS
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.traces.annotations import Event

@@ -10,9 +10,9 @@ from typing import NamedTuple
 import msgspec
 
 from millstream.record.reserved_headers import SPLIT_HEADER
-from millstream_server.logs.fields.levels import LEVEL, shown_level
-from millstream_server.logs.fields.line_field import cached_field
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL, shown_level
+from millstream_server.logs.fields.own_values.line_field import cached_field
 from millstream_server.shipper.journal.cursors import Cursor, parse_cursor
 
 _TIME = "__REALTIME_TIMESTAMP"

@@ -58,8 +58,8 @@ class SimKafkaPort:
 
 
 class SimCarrier:
-    """The server's end of a connection. Implements ``Carrier``: it begins requests one after
-    another, and sends their responses in the same order."""
+    """The server's end of a connection. Implements ``ExchangeConnection``: it begins requests one
+    after another, and sends their responses in the same order."""
 
     short_of_memory = False
 
@@ -109,14 +109,14 @@ class SimCarrier:
         exchange.run(self._handlers[route], request, exchange)
 
     def let_next_begin(self, exchange: Exchange) -> None:
-        """See ``Carrier``."""
+        """See ``ExchangeConnection``."""
         if self._current is exchange:
             self._current = None
             if self._waiting:
                 self._port.process.call_soon(self._begin_waiting)
 
     def answered(self) -> None:
-        """See ``Carrier``."""
+        """See ``ExchangeConnection``."""
         while self._unanswered and (response := self._unanswered[0].response) is not None:
             self.let_next_begin(self._unanswered.popleft())
             if response:
@@ -125,15 +125,15 @@ class SimCarrier:
             self._connection.down.send(self._connection.break_up, "the node closed the connection")
 
     def answer_and_continue(self, exchange: Exchange, response: object | None) -> None:
-        """See ``Carrier``."""
+        """See ``ExchangeConnection``."""
         exchange.answer(response)
         self._begin_waiting()
 
     def refuse(self, reason: str) -> None:
-        """See ``Carrier``."""
+        """See ``ExchangeConnection``."""
         self._closing = True
         self.answered()
 
     def abort(self) -> None:
-        """See ``Carrier``."""
+        """See ``ExchangeConnection``."""
         self._connection.break_up("connection reset by peer")

@@ -17,7 +17,7 @@ from millstream_server.installer.assignments import with_toml_settings, with_var
 from millstream_server.installer.installation import read_https_files, with_settings
 from millstream_server.installer.invitation import Invitation
 from millstream_server.installer.ship import input_variables
-from millstream_server.node.data_folder import FolderIdentity
+from millstream_server.node.files.data_folder import FolderIdentity
 from tests.fakes.certificate_authority import Authority
 from tests.programs import installed
 from tests.repository import ROOT

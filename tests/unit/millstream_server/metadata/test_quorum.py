@@ -11,7 +11,7 @@ from millstream_metadata.decisions.version import VersionLimit
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.raft_messages import FIRST_ENTRY
-from millstream_server.node.format import inspect_peers
+from millstream_server.node.formatting.format import inspect_peers
 from tests.fakes.metadata_cluster import CLUSTER_ID
 from tests.fakes.metadata_quorum import Quorum
 from tests.waiting import until

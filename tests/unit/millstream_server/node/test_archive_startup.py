@@ -5,8 +5,8 @@ import contextlib
 import pytest
 from structlog.testing import capture_logs
 
-from millstream_server.node.config_sources import ConfigError, load_config
-from millstream_server.node.format import format_folder, inspect_peers
+from millstream_server.node.config.sources import ConfigError, load_config
+from millstream_server.node.formatting.format import format_folder, inspect_peers
 from millstream_server.node.node import Node, NodeStartError
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from tests.fakes.store_proxy import StoreProxy

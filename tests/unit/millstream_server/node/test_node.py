@@ -11,9 +11,9 @@ from millstream.v1 import broker_service_pb2_grpc as broker_grpc
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import group_coordinator_service_pb2_grpc as group_grpc
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.config_sources import load_config
-from millstream_server.node.data_folder import DataFolderError
-from millstream_server.node.format import format_folder, inspect_peers
+from millstream_server.node.config.sources import load_config
+from millstream_server.node.files.data_folder import DataFolderError
+from millstream_server.node.formatting.format import format_folder, inspect_peers
 from millstream_server.node.node import Node, NodeStartError
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 

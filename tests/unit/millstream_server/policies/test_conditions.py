@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.ids import ID_NAMES
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.traces.ids import ID_NAMES
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet

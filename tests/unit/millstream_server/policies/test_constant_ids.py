@@ -6,8 +6,8 @@ from string import ascii_letters, ascii_lowercase, ascii_uppercase, digits
 
 import pytest
 
-from millstream_server.logs.fields.ids import normalized_id, request_id_of
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.traces.ids import normalized_id, request_id_of
 from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.policies.rewriting.sampling.positions import (
     BY_IDS,

@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.logs.entries.reader import EntryReader
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, pieces_of
 from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.search.language.parser import parse_query

@@ -7,7 +7,7 @@ import pytest
 from millstream.celery._records import Outgoing, encode_envelope
 from millstream.record.queue_headers import QUEUE_HEADERS
 from millstream.record.reserved_headers import RESERVED_HEADERS
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.policies.rewriting.appends import rewrite_appends
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules

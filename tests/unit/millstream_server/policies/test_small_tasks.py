@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from millstream.record import parse_header
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.logs.formats import table
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.rule import MaskRule

@@ -9,7 +9,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, PolicyRecord
 from millstream_server.cluster.health_rules import Severity
 from millstream_server.cluster.unconfirmed_policies import is_unconfirmed, policy_findings
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.patterns.signatures import signature_of
 from millstream_server.policies.records import PlainRecord, rewritten_records

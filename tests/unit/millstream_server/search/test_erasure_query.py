@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.language.erasure_query import (
     ErasureQuery,
     LineContent,

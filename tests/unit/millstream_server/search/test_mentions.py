@@ -6,7 +6,7 @@ from random import Random
 import numpy as np
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import QueryError, parse_query
 from millstream_server.search.scan import selected_rows

@@ -21,7 +21,7 @@ from millstream_metadata.metadata_version import FIELDS_VERSION, LATEST_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.decisions.erased_groups import MatchingGroups
 from millstream_server.alerts.decisions.rule import rule_of
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.policies.definitions import checked_policy, mentions_for, query_of
 from millstream_server.policies.risks import condition_warnings
 from millstream_server.search.language.parser import QueryError, split_positions

@@ -10,7 +10,7 @@ import pytest
 
 from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling import escapes, excerpts
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.rows.decoding import decode_batch

@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.formats.folding import FOLDS_TO_ASCII, fold
 from millstream_server.search.language.parser import QueryError, parse_query
 from millstream_server.search.scan.prefilter.literals import Prefilter

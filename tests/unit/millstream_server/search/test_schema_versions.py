@@ -6,7 +6,7 @@ import pytest
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.schema_record_pb2 import ChangeSchemas
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.schemas.decoding.registry import KnownSchemas
 from millstream_server.search import tasks
 from millstream_server.search.language.parser import parse_query

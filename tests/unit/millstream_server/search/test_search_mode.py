@@ -8,7 +8,7 @@ import pytest
 
 from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_protocol.errors import ServiceError
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.older_versions.derived_fields import check_derived_fields

@@ -10,7 +10,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.search.language.erasure_query import ErasureQuery, has_vacuous_term
 from millstream_server.search.language.parser import QueryError, parse_query

@@ -11,7 +11,7 @@ import pytest
 from millstream.v1.erasure_service_pb2 import PlanErasureRequest
 from millstream.v1.policy_service_pb2 import Policy
 from millstream_server.erasure.planning.plans import check_request
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.policies.risks import definition_warnings
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query

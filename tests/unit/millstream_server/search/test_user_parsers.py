@@ -7,8 +7,8 @@ import pytest
 
 from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX, PARSER_SYNTAX_REGEX
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.prefilter.literals import Prefilter

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.language.erasure_query import ErasureQuery, has_vacuous_term
 from millstream_server.search.language.parser import QueryError, hints_about, parse_query
 

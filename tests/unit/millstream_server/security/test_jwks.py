@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.settings import jwt_config
+from millstream_server.node.config.settings import jwt_config
 from millstream_server.security.authentication.jwt import key_cache
 from millstream_server.security.authentication.jwt.key_cache import (
     JWKS_BYTES_MAX,

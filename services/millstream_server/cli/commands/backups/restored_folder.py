@@ -23,7 +23,7 @@ from millstream_server.cli.commands.security.files import write_file
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.node.config_sources import RESTORE_FILE
+from millstream_server.node.config.sources import RESTORE_FILE
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 

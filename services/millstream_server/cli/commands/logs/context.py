@@ -18,7 +18,7 @@ from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.logs.hit_writers import Group
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 
 _POLL_MS = 100
 _GROUPS_PER_WRITE = 200

@@ -42,8 +42,8 @@ def show(
     The command loads the configuration in the same way as `millstream serve`, and does not contact
     a running node. `-X` overrides the environment, which overrides the file.
     """
-    from millstream_server.node.config_sources import known_keys
-    from millstream_server.node.listener_syntax import OVERRIDABLE, override_key
+    from millstream_server.node.config.listener_syntax import OVERRIDABLE, override_key
+    from millstream_server.node.config.sources import known_keys
 
     flags = parse_assignments(settings or (), "-X")
     loaded = load_node_config(config, os.environ, flags)

@@ -14,7 +14,7 @@ from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config
 
 if TYPE_CHECKING:  # other commands must work without the server's libraries
-    from millstream_server.node.data_folder import FolderIdentity
+    from millstream_server.node.files.data_folder import FolderIdentity
 
 _CONFIG = Annotated[
     str,
@@ -184,8 +184,8 @@ def format_(
         format_for_joining,
         replace_lost_disk,
     )
-    from millstream_server.node.data_folder import DataFolderError
-    from millstream_server.node.format import AlreadyFormattedError
+    from millstream_server.node.files.data_folder import DataFolderError
+    from millstream_server.node.formatting.format import AlreadyFormattedError
 
     try:
         format_folder = replace_lost_disk if replace_disk else format_data_folder

@@ -245,7 +245,7 @@ def _up_embedded(
 
 def _syslog_listeners(config: "NodeConfig", index: int) -> dict[str, str]:
     """Return the syslog addresses of the broker with this index, by setting."""
-    from millstream_server.node.listeners import with_ports
+    from millstream_server.node.config.listeners import with_ports
 
     first = {_SYSLOG_KEY: config.syslog_listener, _SYSLOG_TLS_KEY: config.syslog_tls_listener}
     return {
@@ -280,7 +280,7 @@ def _scrape_targets(node: "NodeConfig") -> list["ScrapeTarget"]:
 def _secure_embedded(secured: SecuredFolder, node: "NodeConfig", addresses: list[str]) -> str:
     """Prepare the security files, and return the cluster id. The lock keeps a folder from being
     marked as secured while another process serves it without security."""
-    from millstream_server.node.data_folder import DataFolder, DataFolderError
+    from millstream_server.node.files.data_folder import DataFolder, DataFolderError
     from millstream_server.runtime.network.addresses import split_address
     from millstream_server.runtime.system.production import SystemFiles
 
@@ -302,7 +302,7 @@ def _secure_embedded(secured: SecuredFolder, node: "NodeConfig", addresses: list
 def _named_listeners(config_path: str) -> Any:
     """Return ``listeners`` from the file or the environment if it has names, which other settings
     refer to. Otherwise --port replaces it."""
-    from millstream_server.node.config_sources import ConfigError, merge_sources
+    from millstream_server.node.config.sources import ConfigError, merge_sources
 
     try:
         listeners = merge_sources(config_path or None, os.environ, {})[0].get("listeners", "")
@@ -313,7 +313,7 @@ def _named_listeners(config_path: str) -> Any:
 
 def _with_fixed_ports(listeners: str) -> str:
     """Replace each port 0 with a free port, because the addresses are printed."""
-    from millstream_server.node.listeners import with_ports
+    from millstream_server.node.config.listeners import with_ports
     from millstream_server.runtime.network.ports import ReservedPorts
 
     def fixed(host: str, port: int) -> int:
@@ -332,7 +332,7 @@ def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | N
     The port of its first entry comes from --kafka-port or the configuration, and otherwise follows
     the gRPC port. No port is 0, because the addresses are printed.
     """
-    from millstream_server.node.listener_syntax import format_entries, parse_entries
+    from millstream_server.node.config.listener_syntax import format_entries, parse_entries
     from millstream_server.runtime.network.ports import ReservedPorts
 
     if config.kafka_listener and not asked:

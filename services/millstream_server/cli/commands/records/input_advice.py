@@ -53,6 +53,6 @@ def _has_time(line: bytes, now_ms: int) -> bool:
     if not _POSSIBLE_TIME.search(line):
         return False
     # Imported here, because compiling the formats would delay every start of the command.
-    from millstream_server.logs.fields.line_time import line_time_ns
+    from millstream_server.logs.fields.times.line_time import line_time_ns
 
     return line_time_ns(line.decode(errors="replace").rstrip(), UTC, now_ms * 1_000_000) is not None

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
-from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.parsing.layers import compiled_formats
 
 
 def compilation_steps() -> Iterator[None]:

@@ -23,7 +23,7 @@ import numpy as np
 
 from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.buffers import listed, slice_codes
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.formats.text import COLOUR
 
 #: Separates independent texts.

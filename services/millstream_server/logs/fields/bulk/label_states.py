@@ -20,8 +20,8 @@ from millstream_server.logs.fields.bulk.members.label_members import (
     may_have_too_many_labels,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.places import Place, Role, Source
-from millstream_server.logs.fields.streams import sanitized
+from millstream_server.logs.fields.extraction.locations import FieldLocation, Role, Source
+from millstream_server.logs.fields.loki.streams import sanitized
 
 # Sealed files store these numbers.
 # The kinds of rows. Only the line shows what `| json` does with an unusual row, such as an object
@@ -65,7 +65,7 @@ class LabelStates:
         fields = dict.fromkeys(_ERROR_LABELS, NO_FIELD)
         own_paths = defaultdict(set)
         for field in self._table.columns:
-            paths = {each.path for each in self._lines.column(field).places if _is_member(each)}
+            paths = {each.path for each in self._lines.column(field).locations if _is_member(each)}
             fields.setdefault(sanitized(field), field)
             for path in sorted(paths):
                 label = sanitized("_".join(path))
@@ -111,12 +111,12 @@ class LabelStates:
     def _has_text(self, field: str, path: tuple[str, ...]) -> Booleans:
         """Return the lines whose cell has their member at a path. One alias may hide another."""
 
-        def is_compared(place: Place, role: Role | None) -> bool:
-            return role is not None and _is_member(place) and place.path == path
+        def is_compared(location: FieldLocation, role: Role | None) -> bool:
+            return role is not None and _is_member(location) and location.path == path
 
         column = self._lines.column(field)
         return column.rows_with(column.where(is_compared))
 
 
-def _is_member(place: Place) -> bool:
-    return place.source is Source.LAYER and place.depth == 0
+def _is_member(location: FieldLocation) -> bool:
+    return location.source is Source.LAYER and location.depth == 0

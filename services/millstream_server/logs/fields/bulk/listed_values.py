@@ -1,8 +1,8 @@
 """Finds the own values of all fields of some lines.
 
 A table of occurrences has a fixed cost, which wide JSON and printed objects would pay for hundreds
-of names. But most names are *sole*: they occur at only one place, as a member of JSON, a header or
-a pair, and at most once in a line. Precedence has nothing to decide about them, so their values
+of names. But most names are *sole*: they occur at only one location, as a member of JSON, a header
+or a pair, and at most once in a line. Precedence has nothing to decide about them, so their values
 need no table.
 """
 
@@ -26,15 +26,15 @@ from millstream_server.logs.fields.bulk.own_values import (
     spelled_type_codes,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.counted_texts import counted_text
-from millstream_server.logs.fields.json_object import JsonNumber
-from millstream_server.logs.fields.line_field import cached_field
-from millstream_server.logs.fields.listed_names import (
+from millstream_server.logs.fields.extraction.names import (
     IMPLICIT_NAMES,
+    KEY,
     OPTIONAL_PREFIXES,
     STANDARD_NAMES,
 )
-from millstream_server.logs.fields.names import KEY
+from millstream_server.logs.fields.own_values.counted_texts import counted_text
+from millstream_server.logs.fields.own_values.line_field import cached_field
+from millstream_server.logs.fields.parsing.json_object import JsonNumber
 
 
 class SoleValues:

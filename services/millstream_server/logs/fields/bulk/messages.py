@@ -16,8 +16,8 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.groups import is_json, rows_in
-from millstream_server.logs.fields.layers import JSON
-from millstream_server.logs.fields.priorities import starts_with_pair
+from millstream_server.logs.fields.parsing.layers import JSON
+from millstream_server.logs.fields.parsing.priorities import starts_with_pair
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 
 

@@ -6,9 +6,9 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
-from millstream_server.logs.fields.listed_names import STANDARD_NAMES
-from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.names import STANDARD_NAMES
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.pairs import WHOLE_LOGFMT
 
 _SENTENCE_LENGTH_MAX = 160
 

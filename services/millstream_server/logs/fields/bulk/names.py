@@ -24,9 +24,9 @@ from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
 from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.layers import EVENT
-from millstream_server.logs.fields.listed_names import HEADERS_PREFIX, NAME_LENGTH_MAX
-from millstream_server.logs.fields.members import NESTED, ROOT_KEYS
+from millstream_server.logs.fields.extraction.members import NESTED, ROOT_KEYS
+from millstream_server.logs.fields.extraction.names import HEADERS_PREFIX, NAME_LENGTH_MAX
+from millstream_server.logs.fields.parsing.layers import EVENT
 
 # A subtree has a fixed cost, which lines with many IDs as their keys would pay for each ID.
 _WALKED_VALUES_MAX = 8

@@ -22,14 +22,14 @@ from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.fields.bulk.layers.groups import is_json
 from millstream_server.logs.fields.bulk.origins import PushedSets
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.fine_time import (
+from millstream_server.logs.fields.times.fine_time import (
     NANOS_PER_MS,
     TIMESTAMPS_MS,
     ZONE_OFFSETS_MS,
     finer_digits,
     nanos_of,
 )
-from millstream_server.logs.fields.line_time import BEFORE_TIME, TIME_KEYS
+from millstream_server.logs.fields.times.line_time import BEFORE_TIME, TIME_KEYS
 from millstream_server.logs.formats.times import TIME, matched_time_ns, parse_time_ns
 
 _ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)

@@ -19,8 +19,8 @@ from millstream_server.logs.columns.cells import IRREGULAR, Booleans, Cell, as_r
 from millstream_server.logs.columns.header_sets import DistinctHeaders, HeaderSets
 from millstream_server.logs.columns.lists import booleans_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
-from millstream_server.logs.fields import streams
-from millstream_server.logs.fields.streams import DERIVED_FROM, PUSHED_FIELD
+from millstream_server.logs.fields.loki import streams
+from millstream_server.logs.fields.loki.streams import DERIVED_FROM, PUSHED_FIELD
 from millstream_server.logs.formats.headers import SOURCE_HEADERS, Headers
 from millstream_server.logs.formats.level_names import rank_of
 

@@ -12,8 +12,8 @@ from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.fields.bulk.extraction.occurrences import layer_levels
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, selected_layers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.precedence import is_final_level
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.precedence import is_final_level
 from millstream_server.logs.formats.level_names import LEVELS, standard_name
 
 _NAMES = [None, *map(standard_name, range(len(LEVELS)))]
@@ -43,9 +43,9 @@ def _stated_levels(lines: ParsedLines, depths: Sequence[Sequence[LayerGroup]]) -
     for depth, groups in enumerate(depths):
         programs = [group for group in groups if not group.format.is_wrapper]
         for group in selected_layers(programs, is_open):
-            for place, rows, _ in layer_levels(depth, group, lines.line):
+            for location, rows, _ in layer_levels(depth, group, lines.line):
                 is_open[rows] = False
-                if place.rank is not None and is_final_level(place):
-                    codes[rows] = 1 + place.rank
+                if location.rank is not None and is_final_level(location):
+                    codes[rows] = 1 + location.rank
         is_open &= lines.layers.parser_depths != depth  # A parser's layer may inherit a level.
     return Cells(codes, _NAMES)

@@ -25,16 +25,26 @@ from millstream_server.logs.columns.text_tests import NumberBound, TextTest
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.counted_texts import counted_text, counted_texts, is_json_number
-from millstream_server.logs.fields.json_object import JsonNumber
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.layers import KEYED_ROWS, MESSAGE_KEYS
-from millstream_server.logs.fields.levels import LEVEL, usual_name
-from millstream_server.logs.fields.members import Path, as_text
-from millstream_server.logs.fields.names import EXCEPTION
-from millstream_server.logs.fields.numbers import number_in
-from millstream_server.logs.fields.places import Kind, Place, Position, Role, Source
-from millstream_server.logs.fields.value_groups import have_only_number_signs
+from millstream_server.logs.fields.extraction.locations import (
+    FieldLocation,
+    Kind,
+    Position,
+    Role,
+    Source,
+)
+from millstream_server.logs.fields.extraction.members import Path, as_text
+from millstream_server.logs.fields.extraction.names import EXCEPTION
+from millstream_server.logs.fields.own_values.counted_texts import (
+    counted_text,
+    counted_texts,
+    is_json_number,
+)
+from millstream_server.logs.fields.own_values.levels import LEVEL, usual_name
+from millstream_server.logs.fields.own_values.value_groups import have_only_number_signs
+from millstream_server.logs.fields.parsing.json_object import JsonNumber
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.parsing.layers import KEYED_ROWS, MESSAGE_KEYS
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.formats.level_names import standard_name
 
 # Sealed files store the codes. The elements of an array have the four codes after these.
@@ -79,7 +89,7 @@ class OwnValues:
         if len(self._chosen) < len(column.rows):
             self.rows = column.rows[self._chosen]
             values = values[self._chosen]
-        for rank in {place.rank for place in column.places if place.rank is not None}:
+        for rank in {location.rank for location in column.locations if location.rank is not None}:
             has_rank = self._where(partial(_has_rank, rank))
             values = values.converted(has_rank, partial(_level_names, rank))
         self._values = values.compacted()
@@ -114,14 +124,16 @@ class OwnValues:
             is_marked[np.unique(self.rows, return_index=True)[1]] = True
         if NoneType in self._classes:
             column = self._column
-            is_present = column.where(lambda place, role: role is Role.OWN and _is_scalar(place))
+            is_present = column.where(
+                lambda location, role: role is Role.OWN and _is_scalar(location)
+            )
             is_marked &= column.rows_with(is_present)[self.rows]
         return is_marked
 
     @property
     def is_in_headers(self) -> bool:
         """True if any line has a header for the field."""
-        return any(map(_is_header, self._column.places))
+        return any(map(_is_header, self._column.locations))
 
     @property
     def type_codes(self) -> Integers:
@@ -140,7 +152,7 @@ class OwnValues:
             if is_untyped.any():
                 codes, distinct = self.numbered
                 types = np.where(is_untyped, spelled_type_codes(distinct).take(codes), types)
-        if any(map(_is_element, self._column.places)):
+        if any(map(_is_element, self._column.locations)):
             types[self._where(_is_element)] += len(_TYPE_NAMES)
         return types
 
@@ -174,23 +186,24 @@ class OwnValues:
             shown = standard._row_texts[self.rows]
             is_left[is_left] = texts[is_left] != shown[is_left]
             is_left[is_left] = ~booleans_of(map(standard._includes, shown[is_left], texts[is_left]))
-        for place in filter(_may_be_moved, self._column.places):
-            is_open = is_left & self._where(place.__eq__)
+        for location in filter(_may_be_moved, self._column.locations):
+            is_open = is_left & self._where(location.__eq__)
             if is_open.any():
-                is_left[is_open] = ~self._are_moved(place, self.rows[is_open])
+                is_left[is_open] = ~self._are_moved(location, self.rows[is_open])
         is_event = self._lines.raw.is_event
         return is_left if is_event is None else is_left | is_event[self.rows]
 
-    def _are_moved(self, place: Place, rows: Integers) -> Booleans:
-        """Return in which rows the value at a place is the inner text of its layer, or lifted."""
+    def _are_moved(self, location: FieldLocation, rows: Integers) -> Booleans:
+        """Return in which rows the value at a location is the inner text of its layer, or
+        lifted."""
         is_moved = np.zeros(len(self._lines), bool)
         depths = self._lines.layers.depths
-        key = place.path[0]
-        lifting = _lifting_keys(place.path)
-        for group in depths[place.depth] if place.depth < len(depths) else ():
+        key = location.path[0]
+        lifting = _lifting_keys(location.path)
+        for group in depths[location.depth] if location.depth < len(depths) else ():
             is_moved[group.rows] = group.lifted_keys in lifting or group.values(key) == group.inner
         for row in rows[self._lines.layers.is_unsure[rows]].tolist():
-            layer = self._lines.line(row).layers[place.depth]
+            layer = self._lines.line(row).layers[location.depth]
             is_moved[row] = layer.lifted_keys in lifting or layer.inner_key == key
         return is_moved[rows]
 
@@ -209,7 +222,9 @@ class OwnValues:
     def _in_json(self) -> Booleans:
         codes, shapes = self._lines.shapes
         in_json = np.zeros(len(self.rows), bool)
-        for depth in {place.depth for place in self._column.places if place.source is Source.LAYER}:
+        for depth in {
+            location.depth for location in self._column.locations if location.source is Source.LAYER
+        }:
             is_object = [len(layers) > depth and layers[depth].is_object for layers, *_ in shapes]
             if any(is_object):
                 in_layer = self._where(partial(_is_in_layer, depth))
@@ -245,8 +260,8 @@ class OwnValues:
         self.rows = self.rows[is_kept]
         self.numbered = self._values.numbered(self._counted_texts)
 
-    def _where(self, accepts: Callable[[Place], bool]) -> Booleans:
-        return self._column.where(lambda place, _: accepts(place))[self._chosen]
+    def _where(self, accepts: Callable[[FieldLocation], bool]) -> Booleans:
+        return self._column.where(lambda location, _: accepts(location))[self._chosen]
 
 
 def spelled_type_codes(distinct: list[str]) -> Integers:
@@ -306,43 +321,43 @@ class _UnlimitedLines(RawLines):
 
 
 @lru_cache(maxsize=1024)  # The size is arbitrary.
-def _may_be_moved(place: Place) -> bool:
-    if place.source is not Source.LAYER or place.alias:
+def _may_be_moved(location: FieldLocation) -> bool:
+    if location.source is not Source.LAYER or location.alias:
         return False
-    return place.path[0] in _INNER_KEYS or bool(_lifting_keys(place.path))
+    return location.path[0] in _INNER_KEYS or bool(_lifting_keys(location.path))
 
 
 def _lifting_keys(path: Path) -> list[tuple[str, ...]]:
     return [keys for start, keys in _LIFTED_PATHS if path[: len(start)] == start]
 
 
-def _is_own_value(place: Place, role: Role | None) -> bool:
-    return role is Role.OWN and place.kind is not Kind.OBJECT
+def _is_own_value(location: FieldLocation, role: Role | None) -> bool:
+    return role is Role.OWN and location.kind is not Kind.OBJECT
 
 
-def _is_header(place: Place) -> bool:
-    return place.source is Source.HEADER
+def _is_header(location: FieldLocation) -> bool:
+    return location.source is Source.HEADER
 
 
-def _is_scalar(place: Place) -> bool:
-    return place.kind is Kind.SCALAR
+def _is_scalar(location: FieldLocation) -> bool:
+    return location.kind is Kind.SCALAR
 
 
-def _is_plain(place: Place) -> bool:
-    return _is_scalar(place) and not _is_element(place) and place.rank is None
+def _is_plain(location: FieldLocation) -> bool:
+    return _is_scalar(location) and not _is_element(location) and location.rank is None
 
 
-def _is_element(place: Place) -> bool:
-    return place.position is Position.ELEMENT
+def _is_element(location: FieldLocation) -> bool:
+    return location.position is Position.ELEMENT
 
 
 def _level_names(rank: int, values: list[Any]) -> list[str]:
     return [standard_name(rank)] * len(values)
 
 
-def _has_rank(rank: int, place: Place) -> bool:
-    return place.rank == rank
+def _has_rank(rank: int, location: FieldLocation) -> bool:
+    return location.rank == rank
 
 
-def _is_in_layer(depth: int, place: Place) -> bool:
-    return place.source is Source.LAYER and place.depth == depth
+def _is_in_layer(depth: int, location: FieldLocation) -> bool:
+    return location.source is Source.LAYER and location.depth == depth

@@ -20,7 +20,6 @@ from millstream_server.logs.columns.lists import (
     numbered,
 )
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.fields.as_written import event_place, written_place
 from millstream_server.logs.fields.bulk.extraction.occurrences import (
     in_headers,
     in_keys,
@@ -39,7 +38,7 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.model.table import (
     FieldOccurrences,
     LineShapes,
-    PlacedValues,
+    LocatedValues,
 )
 from millstream_server.logs.fields.bulk.origins import (
     RowOrigins,
@@ -47,19 +46,20 @@ from millstream_server.logs.fields.bulk.origins import (
     line_fields,
     with_labels,
 )
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField, cached_field
-from millstream_server.logs.fields.names import EXCEPTION, KEY
-from millstream_server.logs.fields.occurrences import occurrences_of
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Place, Source
-from millstream_server.logs.parsers.bulk.carriers import Carriers
+from millstream_server.logs.fields.extraction.as_written import event_location, written_location
+from millstream_server.logs.fields.extraction.locations import FieldLocation, Source
+from millstream_server.logs.fields.extraction.names import EXCEPTION, KEY
+from millstream_server.logs.fields.extraction.occurrences import occurrences_of
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField, cached_field
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.parsers.bulk.enclosing_layers import EnclosingLayers
 from millstream_server.logs.parsers.bulk.inherited_levels import with_inherited_levels
 from millstream_server.logs.parsers.bulk.parser_layers import parser_layers, source_cells
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
 
-# Each dot in a name doubles the number of places that may hold the field.
+# Each dot in a name doubles the number of locations that may hold the field.
 _DOTS_MAX = 7
 
 
@@ -103,15 +103,15 @@ class ParsedLines:
 
     def key_column(self, keys: pa.Array) -> FieldOccurrences:
         """Return the occurrences of ``key``, given the keys as a binary array with nulls."""
-        placed = [in_keys(keys)]
+        located = [in_keys(keys)]
         if self.raw.is_event is not None:
-            placed = list(kept_in(self.raw.is_event, event_place, KEY, placed))
-        return self._extract(LineField(KEY), self.pairs, placed)
+            located = list(kept_in(self.raw.is_event, event_location, KEY, located))
+        return self._extract(LineField(KEY), self.pairs, located)
 
     def written_column(self, name: str) -> FieldOccurrences:
         """Like ``column``, for the values as they are written."""
-        placed = self._placed(cached_field(name), self.pairs)
-        written = kept_in(np.ones(len(self), bool), written_place, name, placed)
+        located = self._located(cached_field(name), self.pairs)
+        written = kept_in(np.ones(len(self), bool), written_location, name, located)
         return FieldOccurrences(name, self.shapes, written, self.is_unread)
 
     def cells(self, name: str) -> Cells:
@@ -129,10 +129,10 @@ class ParsedLines:
         """The layers of each line, including those of its parsers."""
         chains = LayerChains(self.raw)
         if self.raw.parsers:
-            carriers = Carriers(chains)
+            enclosing = EnclosingLayers(chains)
             names = self.raw.parsers.tested_fields
-            chains.tested_cells = {name: self._tested_cells(name, carriers) for name in names}
-            chains.insert(parser_layers(self.raw, carriers, chains.tested_cells))
+            chains.tested_cells = {name: self._tested_cells(name, enclosing) for name in names}
+            chains.insert(parser_layers(self.raw, enclosing, chains.tested_cells))
         return chains
 
     @cached_property
@@ -146,12 +146,12 @@ class ParsedLines:
         may_be_parsed = (self.layers.parser_depths[rows] >= 0) | self.layers.is_unsure_so_far[rows]
         return self.raw if may_be_parsed.any() else self._plain
 
-    def _tested_cells(self, name: str, carriers: Carriers) -> Cells:
+    def _tested_cells(self, name: str, enclosing: EnclosingLayers) -> Cells:
         """Return cells whose texts are ``condition_texts``."""
         if not has_cells(name):
             return Cells(np.zeros(len(self), np.intp), [IRREGULAR])
         plain = self._plain
-        cells = source_cells(LineField(name), plain, carriers)
+        cells = source_cells(LineField(name), plain, enclosing)
         others = np.flatnonzero(identical_to(cells.distinct, None)[cells.codes])
         if not len(others):
             return cells
@@ -218,24 +218,24 @@ class ParsedLines:
         return rows, texts[rows]
 
     def _extract(
-        self, field: LineField, pairs: TextPairs, keys: Iterable[PlacedValues] = ()
+        self, field: LineField, pairs: TextPairs, keys: Iterable[LocatedValues] = ()
     ) -> FieldOccurrences:
-        placed = self._placed(field, pairs)
-        return FieldOccurrences(field.name, self.shapes, [*placed, *keys], self.is_unread)
+        located = self._located(field, pairs)
+        return FieldOccurrences(field.name, self.shapes, [*located, *keys], self.is_unread)
 
-    def _placed(self, field: LineField, pairs: TextPairs) -> list[PlacedValues]:
-        placed = list(self._occurrences(field, pairs))
+    def _located(self, field: LineField, pairs: TextPairs) -> list[LocatedValues]:
+        located = list(self._occurrences(field, pairs))
         if self.raw.is_event is not None:
-            placed = list(kept_in(self.raw.is_event, event_place, field.name, placed))
+            located = list(kept_in(self.raw.is_event, event_location, field.name, located))
         if np.count_nonzero(self.layers.is_unsure):
             is_sure = ~self.layers.is_unsure
-            placed = [part.only(is_sure[part.rows]) for part in placed]
-            placed += of_single_lines(
+            located = [part.only(is_sure[part.rows]) for part in located]
+            located += of_single_lines(
                 (row, occurrences_of(field, self.line(row))) for row in self._single_rows
             )
-        return placed
+        return located
 
-    def _occurrences(self, field: LineField, pairs: TextPairs) -> Iterator[PlacedValues]:
+    def _occurrences(self, field: LineField, pairs: TextPairs) -> Iterator[LocatedValues]:
         depths = self.layers.depths
         yield from in_layers(field, depths)
         yield from in_headers(field, self.raw.headers)
@@ -248,14 +248,16 @@ class ParsedLines:
             )
         elif field.name == MESSAGE:
             for depth, (rows, texts) in enumerate(self.messages.depths):
-                yield PlacedValues.of_texts(Place(Source.TEXT, depth), rows, texts)
-            yield PlacedValues.of_texts(Place(Source.HEADING), *self.messages.before_traces)
+                yield LocatedValues.of_texts(FieldLocation(Source.TEXT, depth), rows, texts)
+            yield LocatedValues.of_texts(
+                FieldLocation(Source.HEADING), *self.messages.before_traces
+            )
             has_several = np.array([len(each.layers) > 1 for each in self.shapes.distinct], bool)
             yield from self._layer_levels(has_several[self.shapes.codes] & ~self.layers.is_unsure)
         elif field.name == EXCEPTION:
-            yield PlacedValues.of_texts(Place(Source.STACK_TRACE), *self.messages.traces)
+            yield LocatedValues.of_texts(FieldLocation(Source.STACK_TRACE), *self.messages.traces)
 
-    def _layer_levels(self, is_wanted: Booleans) -> Iterator[PlacedValues]:
+    def _layer_levels(self, is_wanted: Booleans) -> Iterator[LocatedValues]:
         for depth, groups in enumerate(self.layers.depths):
             for group in selected_layers(groups, is_wanted):
                 yield from layer_levels(depth, group, self.line)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 
 #: What may hide a word: an escape of one of its characters, a colour code, the Kelvin sign, whose
 #: lower case is k, and journald's array of bytes.

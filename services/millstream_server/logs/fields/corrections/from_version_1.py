@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from millstream_server.logs.fields.corrections.correction import NO_BREAK_SPACE, Correction
-from millstream_server.logs.fields.layer_levels import CODED_LEVELS
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import NESTED
-from millstream_server.logs.fields.places import ZERO_IDS
+from millstream_server.logs.fields.extraction.layer_levels import CODED_LEVELS
+from millstream_server.logs.fields.extraction.locations import ZERO_IDS
+from millstream_server.logs.fields.extraction.members import NESTED
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.rows import ACCESS_FIELDS
 from millstream_server.logs.formats.table import ACCESS_FORMATS

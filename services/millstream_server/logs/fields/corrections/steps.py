@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from millstream_server.logs.fields.corrections import from_version_1
 from millstream_server.logs.fields.corrections.correction import Correction
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 

@@ -25,7 +25,7 @@ from string import ascii_lowercase, digits
 from typing import NamedTuple
 
 from millstream_server.logs.columns import byte_kernels
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.fields.spelling.excerpts import Excerpts, excerpts_of
 from millstream_server.logs.fields.spelling.raw_bytes import (
     UNICODE_ESCAPE,

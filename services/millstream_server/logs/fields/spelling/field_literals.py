@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Collection, Iterator
 
-from millstream_server.logs.fields.layer_levels import CODED_LEVELS, level_literals
-from millstream_server.logs.fields.names import FieldName
+from millstream_server.logs.fields.extraction.layer_levels import CODED_LEVELS, level_literals
+from millstream_server.logs.fields.extraction.names import FieldName
 from millstream_server.logs.fields.spelling.requirements import (
     FormatLiteral,
     LevelNumbers,

@@ -6,7 +6,9 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
-from millstream_server.logs.fields.layers import (
+from millstream_server.logs.fields.extraction.locations import Occurrence
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.layers import (
     LAYERS_MAX,
     Layer,
     compiled_formats,
@@ -14,9 +16,7 @@ from millstream_server.logs.fields.layers import (
     layers_from,
     matched_layer,
 )
-from millstream_server.logs.fields.pairs import PairReadings, parse_pairs
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Occurrence
+from millstream_server.logs.fields.parsing.pairs import PairReadings, parse_pairs
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.table.shared import QUOTED

@@ -14,7 +14,7 @@ from itertools import chain, compress, repeat
 from operator import add, attrgetter, mod
 
 from millstream.record.reserved_headers import STREAM_HEADER
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, PushedStream
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, PushedStream
 from millstream_server.logs.ingestion.encoded_headers import (
     EncodedHeaders,
     LineHeaders,

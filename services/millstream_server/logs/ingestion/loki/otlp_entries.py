@@ -19,9 +19,13 @@ import msgspec
 from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.otlp_names import RESOURCE_LABELS, attribute_pairs, value_text
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, level_label
+from millstream_server.logs.fields.loki.otlp_names import (
+    RESOURCE_LABELS,
+    attribute_pairs,
+    value_text,
+)
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, level_label
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.ingestion.loki.headers import Pairs
 from millstream_server.logs.ingestion.otlp.core_fields import SEVERITY_NAMES

@@ -4,17 +4,17 @@ import re
 from collections.abc import Iterator
 
 from millstream.record.reserved_headers import SPLIT_HEADER
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import new_split_id, pieces_of
-from millstream_server.logs.fields.streams import (
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import (
     DETECTED_LEVEL,
     UNKNOWN_LEVEL,
     PushedStream,
     split_headers,
     stream_label,
 )
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.split_lines import new_split_id, pieces_of
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
 from millstream_server.logs.ingestion.loki.headers import Pairs

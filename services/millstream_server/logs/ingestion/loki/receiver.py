@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from prometheus_client import CollectorRegistry
 
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
-from millstream_server.logs.fields.otlp_names import LOKI_OTLP_PATH
+from millstream_server.logs.fields.loki.otlp_names import LOKI_OTLP_PATH
 from millstream_server.logs.ingestion.line_service import (
     line_service_with,
     register_unserved,

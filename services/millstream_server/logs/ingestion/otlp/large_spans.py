@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from millstream.logging.shortening import MARK, shorten_value, without_middle
-from millstream_server.logs.fields.exceptions import exceptions_in
+from millstream_server.logs.fields.stack_traces.exceptions import exceptions_in
 from millstream_server.logs.ingestion.otlp.core_fields import json_text
 
 SHORTENED_WARNING = (

@@ -19,13 +19,13 @@ from millstream_server.logs.entries.time_conventions import (
     TimeConventions,
     has_ambiguous_zone,
 )
-from millstream_server.logs.fields.layers import (
+from millstream_server.logs.fields.extraction.members import Fields
+from millstream_server.logs.fields.parsing.layers import (
     ABSENT_VALUES,
     CompiledFormat,
     compiled_formats,
     unwrap,
 )
-from millstream_server.logs.fields.members import Fields
 from millstream_server.logs.formats.times import TIME, parse_time_ns, zoned_time_ns
 
 #: A relay may deliver its queue after an outage of a weekend.

@@ -23,7 +23,7 @@ from millstream_server.logs.entries.envelopes import (
     may_have_trace,
 )
 from millstream_server.logs.entries.joining import LineJoiner, is_trace_line
-from millstream_server.logs.fields.line_time import line_time_ns
+from millstream_server.logs.fields.times.line_time import line_time_ns
 from millstream_server.logs.ingestion.syslog.messages import SyslogRecord
 
 #: Covers the key, the header and the timestamp of a record.

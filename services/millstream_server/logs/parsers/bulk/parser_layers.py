@@ -31,9 +31,9 @@ from millstream_server.logs.fields.bulk.extraction.occurrences import (
 from millstream_server.logs.fields.bulk.layers.chains import ParserLayers
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.values import LineValues
-from millstream_server.logs.parsers.bulk.carriers import Carriers
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import LineValues
+from millstream_server.logs.parsers.bulk.enclosing_layers import EnclosingLayers
 from millstream_server.logs.parsers.bulk.rule_groups import rule_groups
 from millstream_server.logs.parsers.matching.conditions import (
     condition_texts,
@@ -43,18 +43,18 @@ from millstream_server.logs.parsers.matching.conditions import (
 
 
 def parser_layers(
-    lines: RawLines, carriers: Carriers, tested: Mapping[str, Cells]
+    lines: RawLines, enclosing: EnclosingLayers, tested: Mapping[str, Cells]
 ) -> dict[int, ParserLayers]:
     """Return the layers by their depth, given the cells of the fields that the conditions test."""
     parsers = lines.parsers
     is_exempt = (
-        carriers.is_unsure if lines.is_event is None else carriers.is_unsure | lines.is_event
+        enclosing.is_unsure if lines.is_event is None else enclosing.is_unsure | lines.is_event
     )
     selected = _selected_rows(lines, tested, is_exempt)
     if not selected:
         return {}
     is_left = np.any(list(selected.values()), axis=0)
-    own_texts = carriers.own_texts(is_left)
+    own_texts = enclosing.own_texts(is_left)
     found = {own.depth: ParserLayers([], own.texts) for own in own_texts}
     for number in sorted(selected):
         rule = parsers.compiled[number]
@@ -83,12 +83,12 @@ def _object_texts(lines: RawLines, texts: Objects, rows: Integers) -> Objects:
     return texts
 
 
-def source_cells(field: LineField, lines: RawLines, carriers: Carriers) -> Cells:
+def source_cells(field: LineField, lines: RawLines, enclosing: EnclosingLayers) -> Cells:
     """Return cells whose texts are ``source_texts``, for lines without parsers."""
-    found = chain(in_layers(field, carriers.sources), in_headers(field, lines.headers))
-    placed = (part for part in found if names_source(part.place))
-    shapes = shapes_of(carriers.sources, np.zeros(len(lines), bool))
-    return FieldOccurrences(field.name, shapes, placed, carriers.is_unsure).reduced(_source_cell)
+    found = chain(in_layers(field, enclosing.sources), in_headers(field, lines.headers))
+    located = (part for part in found if names_source(part.location))
+    shapes = shapes_of(enclosing.sources, np.zeros(len(lines), bool))
+    return FieldOccurrences(field.name, shapes, located, enclosing.is_unsure).reduced(_source_cell)
 
 
 def _source_cell(values: LineValues) -> Cell:

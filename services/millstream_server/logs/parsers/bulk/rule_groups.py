@@ -16,8 +16,8 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.members.flat import MISSING
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.layers import ABSENT_VALUES
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.parsing.layers import ABSENT_VALUES
 from millstream_server.logs.parsers.definitions.expression_parts import parts_of
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.compiled_rule import CompiledRule, list_values

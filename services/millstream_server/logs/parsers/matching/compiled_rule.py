@@ -10,10 +10,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from millstream_server.logs.fields.json_object import parse_object
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.layers import ABSENT_VALUES, Layer
-from millstream_server.logs.fields.names import EXCEPTION
+from millstream_server.logs.fields.extraction.names import EXCEPTION
+from millstream_server.logs.fields.parsing.json_object import parse_object
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.parsing.layers import ABSENT_VALUES, Layer
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import RANKS, rank_of
 from millstream_server.logs.formats.rows import ParserFormat

@@ -2,13 +2,18 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from millstream_server.logs.fields.line_field import LineField, cached_field
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.occurrences import in_headers, in_layers
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import LineShape, Place, Source, traits_of
-from millstream_server.logs.fields.precedence import roles_of
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.locations import (
+    FieldLocation,
+    LineShape,
+    Source,
+    traits_of,
+)
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.extraction.occurrences import in_headers, in_layers
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField, cached_field
+from millstream_server.logs.fields.own_values.precedence import roles_of
+from millstream_server.logs.fields.own_values.values import LineValues
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.table import TEXT_FORMATS
 from millstream_server.logs.parsers.definitions.rule import FieldTest, ParserRule
@@ -34,22 +39,22 @@ def source_texts(values: LineValues) -> list[str]:
     """Return the texts that name a source, given the values in ``source_layers`` and headers."""
     return [
         as_text(value)
-        for place, value in values.found(with_mentions=True)
+        for location, value in values.found(with_mentions=True)
         if isinstance(value, str | int)
     ]
 
 
-def names_source(place: Place) -> bool:
+def names_source(location: FieldLocation) -> bool:
     """False for a header that has only an alias as its name."""
-    return place.source is not Source.HEADER or not place.alias
+    return location.source is not Source.HEADER or not location.alias
 
 
 def _at_source(field: LineField, plain: ParsedLine) -> LineValues:
     layers = source_layers(plain)
     found = in_layers(field, layers) + in_headers(field, plain.headers)
-    places = frozenset(place for place, _ in found if names_source(place))
+    locations = frozenset(location for location, _ in found if names_source(location))
     shape = LineShape(tuple(traits_of(layer.format) for layer in layers), starts_with_pair=False)
-    return LineValues(found, roles_of(field.name, shape, places))
+    return LineValues(found, roles_of(field.name, shape, locations))
 
 
 def is_selected(rule: ParserRule, texts: ConditionTexts) -> bool:

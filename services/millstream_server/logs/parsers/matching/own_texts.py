@@ -1,4 +1,4 @@
-"""Finds the text that a program wrote, within the *carriers* around it: wrappers and JSON objects.
+"""Finds the text that a program wrote, within the *enclosing* layers: wrappers and JSON objects.
 
 Some wrappers are only guessed. ``ERROR | 17 | no stock`` looks like a line of Docker Compose, so
 a parser that does not match the text within such a wrapper is also tried on the text around it.
@@ -10,8 +10,8 @@ within that of the object, so the members remain fields.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from millstream_server.logs.fields.layers import JSON, LAYERS_MAX, Layer, unwrap
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.layers import JSON, LAYERS_MAX, Layer, unwrap
 from millstream_server.logs.formats.rows import Format, TextFormat
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.parsers.matching.compiled_rule import CompiledRule
@@ -30,13 +30,13 @@ class OwnText(NamedTuple):
     is_object: bool = False
 
 
-def is_carrier(row: Format) -> bool:
+def is_enclosing(row: Format) -> bool:
     """True if parsers apply to the text within the layers of a format."""
     return row.is_wrapper or row is JSON
 
 
 def carried_layers(plain: ParsedLine) -> Sequence[Layer]:
-    """Return the layers of a line without parsers, or none if the first cannot be a carrier. Few
+    """Return the layers of a line without parsers, or none if the first cannot enclose a text. Few
     formats are wrappers, so this usually saves trying all the others."""
     return plain.layers if plain.json or unwrap(plain.text) else ()
 
@@ -45,7 +45,7 @@ def own_texts(text: str, layers: Sequence[Layer]) -> list[OwnText]:
     """Return the texts of a line with these built-in layers, the innermost first."""
     found = [OwnText(0, text)]
     for depth, layer in enumerate(layers[: LAYERS_MAX - 1], 1):
-        if not is_carrier(layer.format) or layer.inner == found[-1].text:
+        if not is_enclosing(layer.format) or layer.inner == found[-1].text:
             break
         if not _is_guessed(layer):
             found.clear()
@@ -58,7 +58,7 @@ def texts_for(rule: CompiledRule, text: str, layers: Sequence[Layer]) -> list[Ow
     an object that is not valid JSON."""
     found = own_texts(text, layers)
     for depth, layer in enumerate(layers[: LAYERS_MAX - 1], 1):
-        if not is_carrier(layer.format):
+        if not is_enclosing(layer.format):
             break
         if layer.format is JSON and (rule.writes_json or layer.is_repaired):
             found.insert(0, OwnText(depth, text, is_object=True))
@@ -77,6 +77,6 @@ def source_layers(plain: ParsedLine) -> Sequence[Layer]:
     return layers
 
 
-def _is_guessed(carrier: Layer) -> bool:
-    is_text = isinstance(carrier.format, TextFormat)
-    return is_text and carrier.rank is None and STREAM_FIELD not in carrier.fields
+def _is_guessed(layer: Layer) -> bool:
+    is_text = isinstance(layer.format, TextFormat)
+    return is_text and layer.rank is None and STREAM_FIELD not in layer.fields

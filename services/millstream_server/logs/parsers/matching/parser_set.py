@@ -12,9 +12,9 @@ from operator import attrgetter
 
 from msgspec import msgpack
 
-from millstream_server.logs.fields.layers import LAYERS_MAX, Layer, layers_from
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Occurrence
+from millstream_server.logs.fields.extraction.locations import Occurrence
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.layers import LAYERS_MAX, Layer, layers_from
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.compiled_rule import compiled_rule

@@ -2,9 +2,9 @@
 
 from typing import NamedTuple
 
-from millstream_server.logs.fields.layer_levels import layer_rank
-from millstream_server.logs.fields.layers import Layer
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.layer_levels import layer_rank
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.layers import Layer
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.compiled_rule import compiled_rule
 from millstream_server.logs.parsers.matching.conditions import condition_texts, is_selected

@@ -22,8 +22,8 @@ from millstream_server.logs.columns.lists import (
 )
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.levels import LEVEL, named_rank
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL, named_rank
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.patterns.bulk.shapes import shapes_of

@@ -20,7 +20,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
 from millstream_server.logs.fields.bulk.members.entries import ObjectEntries
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.keys import MESSAGE
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 from millstream_server.logs.patterns.signatures import (
     OUTLINE_DEPTH_MAX,
     TELLING_MEMBER,

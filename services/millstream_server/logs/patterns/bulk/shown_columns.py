@@ -36,7 +36,7 @@ from millstream_server.logs.fields.bulk.members.flat import MISSING
 from millstream_server.logs.fields.bulk.members.lookup import may_have_keys
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.core_fields import EXCEPTION
-from millstream_server.logs.fields.places import Position
+from millstream_server.logs.fields.extraction.locations import Position
 from millstream_server.logs.formats.stack_traces import stack_trace_in
 from millstream_server.logs.patterns.bulk.outlines import outlines_of
 from millstream_server.logs.patterns.signatures import REASON_SEPARATOR, REASONS, shown_parts

@@ -20,7 +20,7 @@ from millstream_server.logs.columns.buffers import (
 )
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows, RecordColumns, mask_columns
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet

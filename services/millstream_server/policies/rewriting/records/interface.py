@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from millstream.record import BatchHeader
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet

@@ -16,7 +16,7 @@ from millstream.record import BatchHeader
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.records import RawRecord, record_mask, with_binary_parts
 from millstream_server.logs.masking.rule import MaskRule

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.fields.decoded_line import DecodedLine
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule

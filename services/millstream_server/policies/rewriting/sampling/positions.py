@@ -20,10 +20,10 @@ from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.constant_ids import may_be_constant
-from millstream_server.logs.fields.ids import GROUPING_NAMES, decoded_id, normalized_id
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.traces.constant_ids import may_be_constant
+from millstream_server.logs.fields.traces.ids import GROUPING_NAMES, decoded_id, normalized_id
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 _NO_GROUP = -1

@@ -1,7 +1,7 @@
 """The groups of the samples that were stored by version 0.6.0, until they are confirmed."""
 
-from millstream_server.logs.fields.constant_ids import is_constant_id
-from millstream_server.logs.fields.ids import TRACEPARENT_NAME
+from millstream_server.logs.fields.traces.constant_ids import is_constant_id
+from millstream_server.logs.fields.traces.ids import TRACEPARENT_NAME
 from millstream_server.policies.rewriting.sampling.positions import BY_IDS, Grouping
 
 

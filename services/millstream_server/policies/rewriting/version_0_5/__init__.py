@@ -4,7 +4,7 @@ Take a drop of ``NOT level>=warning`` and another of ``level=info``, and a JSON 
 status 200. The line is INFO today, and had no level then. The first policy must go on dropping it,
 and the second must keep it, so it is not enough to know that a line is read differently.
 
-``suspects`` finds the lines that may differ. For each, ``FormerLine`` undoes the corrections of
+``candidates`` finds the lines that may differ. For each, ``FormerLine`` undoes the corrections of
 formats, ``values`` lists the values that a field may have had, and ``conditions`` tries them. In
 doubt, a line is kept and masked.
 """

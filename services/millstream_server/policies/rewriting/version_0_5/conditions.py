@@ -2,11 +2,11 @@
 
 from functools import partial
 
-from millstream_server.logs.fields.json_object import JsonNumber
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import number_in
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import LineValues
+from millstream_server.logs.fields.parsing.json_object import JsonNumber
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.policies.rewriting.version_0_5.values import as_own, possible_values
 from millstream_server.search.terms.field_term import FieldTerm, OwnValueTerm
 from millstream_server.search.terms.operators import has_result

@@ -7,8 +7,8 @@ from numpy.typing import NDArray
 
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.version_1.former_line import FormerLine
 from millstream_server.policies.rewriting.sampling.positions import (
     Grouping,
@@ -18,11 +18,11 @@ from millstream_server.policies.rewriting.sampling.positions import (
     sample_positions,
 )
 from millstream_server.policies.rewriting.sampling.version_0_6 import unpadded_id
-from millstream_server.policies.rewriting.version_0_5.conditions import may_have_been
-from millstream_server.policies.rewriting.version_0_5.suspects import (
-    suspects_for_fields,
-    suspects_for_term,
+from millstream_server.policies.rewriting.version_0_5.candidates import (
+    candidates_for_fields,
+    candidates_for_term,
 )
+from millstream_server.policies.rewriting.version_0_5.conditions import may_have_been
 from millstream_server.policies.rewriting.version_0_5.values import possible_first_texts
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.terms.term import Term
@@ -39,7 +39,7 @@ _PLACEHOLDERS = frozenset(
 
 def may_have_differed(term: Term, rows: SelectedRows, *, matches: bool) -> Booleans:
     """Return the rows for which a condition may have had another result than it has now."""
-    differs = suspects_for_term(term, rows)
+    differs = candidates_for_term(term, rows)
     for index in rows.one_by_one(differs):
         differs[index] = line_may_have_differed(term, rows.line(index), matches=matches)
     return differs
@@ -54,7 +54,7 @@ def former_positions(rows: SelectedRows, kept_share: float) -> NDArray[np.float6
     """Return ``sample_positions`` by the former IDs, or 0 for a line whose ID is in doubt."""
     grouping = _former_grouping(kept_share)
     positions = sample_positions(rows, grouping)
-    for index in rows.one_by_one(suspects_for_fields(_GROUPING_FIELDS, rows)):
+    for index in rows.one_by_one(candidates_for_fields(_GROUPING_FIELDS, rows)):
         if not _has_same_id(rows.line(index), grouping):
             positions[index] = 0
     return positions

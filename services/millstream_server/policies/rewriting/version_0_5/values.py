@@ -11,20 +11,27 @@ from millstream_server.logs.derived_fields.fields import (
     RouteField,
 )
 from millstream_server.logs.derived_fields.routes import PATH
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.occurrences import occurrences_of
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import PAIR_SOURCES, Kind, Occurrence, Place, Role, Source
-from millstream_server.logs.fields.values import NO_VALUES, LineValues
+from millstream_server.logs.fields.extraction.locations import (
+    PAIR_SOURCES,
+    FieldLocation,
+    Kind,
+    Occurrence,
+    Role,
+    Source,
+)
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.extraction.occurrences import occurrences_of
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.own_values.values import NO_VALUES, LineValues
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 
 _NEW_ALIASES = ("time_iso8601", "time_local")
 
 
-def has_new_alias(field: LineField, place: Place) -> bool:
-    """True if the name at a place did not stand for the field."""
-    return place.alias > 0 and field.names[place.alias] in _NEW_ALIASES
+def has_new_alias(field: LineField, location: FieldLocation) -> bool:
+    """True if the name at a location did not stand for the field."""
+    return location.alias > 0 and field.names[location.alias] in _NEW_ALIASES
 
 
 def possible_values(field: LineField, line: ParsedLine, *, is_counted: bool) -> list[LineValues]:
@@ -36,7 +43,7 @@ def possible_values(field: LineField, line: ParsedLine, *, is_counted: bool) -> 
     current = field.read(line)
     if isinstance(field, DerivedField) or not field.is_in_record:
         return [current]
-    if any(has_new_alias(field, place) for place, _ in current.occurrences):
+    if any(has_new_alias(field, location) for location, _ in current.occurrences):
         known = [each for each in current.occurrences if not has_new_alias(field, each[0])]
         return [as_own(known), *(as_own([each]) for each in known)]
     found = _occurrences(field, line, current)
@@ -63,10 +70,10 @@ def possible_first_texts(field: LineField, line: ParsedLine) -> set[str | None]:
     )
     texts = {
         as_text(value)
-        for place, value in found
-        if place.kind in kinds and place.source is not Source.UNTRIMMED
+        for location, value in found
+        if location.kind in kinds and location.source is not Source.UNTRIMMED
     }
-    is_hidden = any(place.kind in (Kind.NULL, Kind.OBJECT) for place, _ in found)
+    is_hidden = any(location.kind in (Kind.NULL, Kind.OBJECT) for location, _ in found)
     return {current.main_text, *texts, *([None] if is_hidden else [])}
 
 
@@ -97,39 +104,46 @@ def _occurrences(field: LineField, line: ParsedLine, current: LineValues) -> lis
     found = current.found(with_mentions=True)
     if current is NO_VALUES or field.name == MESSAGE:
         return found
-    for place, value in occurrences_of(field, line):
-        is_of_format = place.source is Source.LAYER and place.depth > 0 and not place.alias
-        is_alias = place.alias > 0 and place.source is not Source.LAYER
+    for location, value in occurrences_of(field, line):
+        is_of_format = location.source is Source.LAYER and location.depth > 0 and not location.alias
+        is_alias = location.alias > 0 and location.source is not Source.LAYER
         may_count = (is_of_format and field.may_be_named_in(line.free_text)) or (
-            (is_alias or place.rank is not None) and not _is_from_program(field, line, current)
+            (is_alias or location.rank is not None) and not _is_from_program(field, line, current)
         )
-        if may_count and place.kind is not Kind.UNRELATED and (place, value) not in found:
-            found.append((place, value))
+        if may_count and location.kind is not Kind.UNRELATED and (location, value) not in found:
+            found.append((location, value))
     return found
 
 
 def _is_from_program(field: LineField, line: ParsedLine, current: LineValues) -> bool:
-    """True if the main value comes from a layer that both versions prefer to any other place."""
+    """True if the main value comes from a layer that both versions prefer to any other location."""
     if not current.own or current.own[0][0].kind is not Kind.SCALAR:
         return False
-    place, _ = current.own[0]
+    location, _ = current.own[0]
     if field.name == "level":
-        is_stated = place.source is Source.LAYER_LEVEL
-        return is_stated and not line.layers[place.depth].format.is_wrapper
-    return place.source is Source.LAYER
+        is_stated = location.source is Source.LAYER_LEVEL
+        return is_stated and not line.layers[location.depth].format.is_wrapper
+    return location.source is Source.LAYER
 
 
 def _has_rival_aliases(found: list[Occurrence]) -> bool:
     """A zero ID, a parameter or an embedded pair could hide a value whose name is an alias."""
-    has_zero_id = any(place.kind is Kind.ZERO_ID for place, _ in found)
+    has_zero_id = any(location.kind is Kind.ZERO_ID for location, _ in found)
     return (
-        len({place.alias for place, _ in found if has_zero_id or place.source in PAIR_SOURCES}) > 1
+        len(
+            {
+                location.alias
+                for location, _ in found
+                if has_zero_id or location.source in PAIR_SOURCES
+            }
+        )
+        > 1
     )
 
 
 def _without_hidden_headers(found: list[Occurrence]) -> list[Occurrence]:
     """Even a layer's custom level hid the text of a header with an alias as its name."""
-    if not any(place.source is Source.LAYER for place, _ in found):
+    if not any(location.source is Source.LAYER for location, _ in found):
         return found
     return [each for each in found if not (each[0].source is Source.HEADER and each[0].alias)]
 
@@ -140,4 +154,4 @@ def _levels(found: list[Occurrence]) -> list[LineValues]:
 
 def as_own(found: list[Occurrence]) -> LineValues:
     """Return the reading in which all of some occurrences are own values."""
-    return LineValues(found, {place: Role.OWN for place, _ in found})
+    return LineValues(found, {location: Role.OWN for location, _ in found})

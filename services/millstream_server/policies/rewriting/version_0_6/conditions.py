@@ -7,7 +7,7 @@ from functools import lru_cache, partial
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import DurationField, PatternField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.patterns.signatures import shown_parts, signature_of
 from millstream_server.policies.rewriting.version_0_6.durations import FormerDurationField

@@ -15,8 +15,8 @@ from millstream_server.logs.derived_fields.fields import (
     ServerField,
     own_or_extracted,
 )
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.possible_names import is_listed, possible_names
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.possible_names import is_listed, possible_names
 
 _NAME = re.compile(
     r"(?i)duration|latency|elapsed|(?:^|[._])took|(?:request|response|process)[._-]?time|^rt$"

@@ -13,7 +13,7 @@ import numpy as np
 from millstream_server.logs.columns.cells import Booleans, Cell
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.fields.bulk.origins import LineOrigin, RowOrigins, with_labels
-from millstream_server.logs.fields.streams import DERIVED_FROM, Labels, label_field
+from millstream_server.logs.fields.loki.streams import DERIVED_FROM, Labels, label_field
 
 #: The fields of the labels that a line can have without a push.
 DERIVED_FIELDS = [label_field(name) for name in DERIVED_FROM]

@@ -29,7 +29,7 @@ from millstream_server.logs.fields.bulk.origins import (
     label_name,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.streams import DERIVED_FROM, label_field, stream_label
+from millstream_server.logs.fields.loki.streams import DERIVED_FROM, label_field, stream_label
 from millstream_server.sealing.columns.streams.counts import (
     DERIVED_FIELDS,
     ENTRY_LENGTH,

@@ -8,7 +8,7 @@ import numpy as np
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import lengths_of, numbered
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.own_values.value_groups import group_texts
 
 #: A list with up to this many values for each field can do without the omitted values.
 TOP_MAX = 10

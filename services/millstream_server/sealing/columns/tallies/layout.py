@@ -11,7 +11,7 @@ import msgspec
 
 from millstream_server.logs.derived_fields.listable_names import is_listable
 from millstream_server.logs.fields.bulk.parsed_lines import has_cells
-from millstream_server.logs.fields.listed_names import IMPLICIT_NAMES
+from millstream_server.logs.fields.extraction.names import IMPLICIT_NAMES
 from millstream_server.sealing.columns.packing import Packed, PackedNumbers
 from millstream_server.sealing.columns.tallies.slices import SlicePlan
 
@@ -64,11 +64,11 @@ class StoredTallies(msgspec.Struct, frozen=True, array_like=True):
     flags: PackedNumbers
     #: For each slice, the count of each symbol of the fields without entries.
     counts: PackedNumbers
-    #: The *carriers* are the rows with an entry, sorted by service. This is the distance of each
+    #: The *listed rows* are the rows with an entry, sorted by service. This is the distance of each
     #: from the one before, modulo the number of rows.
-    carrier_steps: PackedNumbers
-    #: For each field, a run with the carrier of each entry.
-    entry_carriers: PackedNumbers
+    listed_row_steps: PackedNumbers
+    #: For each field, a run with the listed row of each entry.
+    entry_rows: PackedNumbers
     #: For each entry, the index of its symbol within the field.
     entry_symbols: PackedNumbers
 

@@ -10,7 +10,7 @@ from msgspec import msgpack
 from millstream_server.logs.columns.cells import IRREGULAR, Booleans, Cell, fits_cell
 from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.fields.bulk.own_values import are_elements, named_types
-from millstream_server.logs.fields.listed_names import OPTIONAL_PREFIXES
+from millstream_server.logs.fields.extraction.names import OPTIONAL_PREFIXES
 from millstream_server.sealing.columns.cell_blocks import joined_columns
 from millstream_server.sealing.columns.tallies.layout import (
     COUNTS_LINE,
@@ -77,7 +77,7 @@ class TallyBlock:
         skipped_rows = stored.skipped_rows.numbers()
         numbers, distinct = Cells.of([None, *cells, *[IRREGULAR][: len(skipped_rows)]])
         codes = np.zeros(self._row_count, np.min_scalar_type(len(distinct)))
-        rows = self._carriers[stored.entry_carriers.numbers(*entries).cumsum()]
+        rows = self._listed_rows[stored.entry_rows.numbers(*entries).cumsum()]
         codes[rows] = numbers[1:].take(stored.entry_symbols.numbers(*entries))
         codes[skipped_rows] = numbers[-1]
         return Cells(codes, distinct)
@@ -139,8 +139,8 @@ class TallyBlock:
         first_symbols = np.cumsum([0, *self._directory.symbol_counts[: len(sizes)]])
         symbols = self._stored.entry_symbols.numbers() + first_symbols[:-1].repeat(sizes)
         if not is_covered.all():
-            carriers = self._stored.entry_carriers.runs(self._directory.entry_counts)
-            symbols = symbols[is_covered[self._carriers].take(carriers)]
+            listed = self._stored.entry_rows.runs(self._directory.entry_counts)
+            symbols = symbols[is_covered[self._listed_rows].take(listed)]
         return np.bincount(symbols, minlength=first_symbols[-1])
 
     def _fields(self, counts: Integers, *, has_all_rows: bool) -> Iterator[FieldTally]:
@@ -187,8 +187,8 @@ class TallyBlock:
         return [None, *msgpack.decode(self._stored.texts.content())]
 
     @cached_property
-    def _carriers(self) -> Integers:
-        return self._stored.carrier_steps.numbers().cumsum() % self._row_count
+    def _listed_rows(self) -> Integers:
+        return self._stored.listed_row_steps.numbers().cumsum() % self._row_count
 
 
 def rare_cells(

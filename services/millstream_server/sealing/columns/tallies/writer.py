@@ -22,9 +22,9 @@ from millstream_server.logs.derived_fields.listable_names import is_listable
 from millstream_server.logs.fields.bulk.listed_values import ListedValues, listed_values
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.keys import SERVICE
-from millstream_server.logs.fields.listed_names import IMPLICIT_NAMES
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.extraction.names import IMPLICIT_NAMES
+from millstream_server.logs.fields.own_values.value_groups import group_texts
+from millstream_server.logs.fields.parsing.keys import SERVICE
 from millstream_server.sealing.columns.packing import Packed, PackedNumbers
 from millstream_server.sealing.columns.tallies.kept_values import kept_values
 from millstream_server.sealing.columns.tallies.layout import (
@@ -207,15 +207,15 @@ class _BlockBuilder:
     def _entries(
         self, field_rows: Sequence[Integers], symbols: Integers
     ) -> tuple[PackedNumbers, PackedNumbers, PackedNumbers]:
-        """Return the steps of the carriers, and the carriers and the symbols of the entries."""
+        """Return the steps of the listed rows, and the listed row and the symbol of each entry."""
         rows = _joined(field_rows)
         sizes = list(map(len, field_rows))
-        carriers, examples = group_rows(len(rows), [self._services.take(rows), rows])
+        listed, examples = group_rows(len(rows), [self._services.take(rows), rows])
         owners = np.arange(len(sizes)).repeat(sizes)
-        order = (owners * len(examples) + carriers).argsort(kind="stable")
+        order = (owners * len(examples) + listed).argsort(kind="stable")
         return (
             PackedNumbers.of(np.diff(rows[examples], prepend=0) % len(self._slices)),
-            PackedNumbers.of_runs(carriers[order], sizes),
+            PackedNumbers.of_runs(listed[order], sizes),
             PackedNumbers.of(symbols[order]),
         )
 

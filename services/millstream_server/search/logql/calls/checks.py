@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from itertools import chain
 
-from millstream_server.logs.fields.streams import EXTRACTED, TOPIC
+from millstream_server.logs.fields.loki.streams import EXTRACTED, TOPIC
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import topic_selection

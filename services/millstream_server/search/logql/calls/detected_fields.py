@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from millstream_server.logs.fields.json_object import RepeatedValues, parse_object
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, EXTRACTED, sanitized
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, EXTRACTED, sanitized
+from millstream_server.logs.fields.parsing.json_object import RepeatedValues, parse_object
 from millstream_server.search.logql.pipeline.parsers import extract_json, extract_logfmt
 from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
 from millstream_server.search.logql.syntax import tree

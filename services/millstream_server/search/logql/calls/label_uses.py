@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX
-from millstream_server.logs.fields.streams import EXTRACTED, sanitized
+from millstream_server.logs.fields.loki.streams import EXTRACTED, sanitized
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.processed import ProcessedLine
 from millstream_server.search.logql.pipeline.stages import names_read

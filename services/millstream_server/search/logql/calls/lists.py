@@ -15,7 +15,7 @@ import msgspec
 
 from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.streams import TOPIC
+from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import covering_ms, run_aggregation
 from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, TENANT_PREFIX

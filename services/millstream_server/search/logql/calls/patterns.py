@@ -3,7 +3,7 @@
 import asyncio
 
 from millstream_metadata.metadata_version import check_drilldown_allowed
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import covering_ms, run_aggregation
 from millstream_server.search.logql.syntax.tree import LogQuery

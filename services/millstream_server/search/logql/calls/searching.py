@@ -5,8 +5,8 @@ from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.streams import TOPIC
+from millstream_server.logs.fields.loki.streams import TOPIC
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.label_uses import LabelUses

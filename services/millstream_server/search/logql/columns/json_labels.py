@@ -19,7 +19,7 @@ from millstream_server.logs.fields.bulk.members.label_members import (
     label_members,
     may_have_too_many_labels,
 )
-from millstream_server.logs.fields.json_object import JsonNumber
+from millstream_server.logs.fields.parsing.json_object import JsonNumber
 from millstream_server.search.logql.columns.label_values import LabelValues
 from millstream_server.search.logql.syntax import tree
 

@@ -12,7 +12,7 @@ import numpy as np
 
 from millstream_server.logs.columns.lists import booleans_of, containing, identical_to, objects_of
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.fields.streams import sanitized
+from millstream_server.logs.fields.loki.streams import sanitized
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.search.logql.columns.label_values import LabelValues
 from millstream_server.search.logql.pipeline.parsers import unquoted

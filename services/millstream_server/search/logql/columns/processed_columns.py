@@ -23,8 +23,8 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers
 from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
 from millstream_server.logs.columns.text_tests import TextPattern, TextTest
-from millstream_server.logs.fields import streams
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
+from millstream_server.logs.fields.loki import streams
 from millstream_server.logs.formats.text import COLOUR
 from millstream_server.search.logql.columns.captured_labels import pattern_labels, regexp_labels
 from millstream_server.search.logql.columns.json_labels import JsonLabels

@@ -5,7 +5,12 @@ from itertools import takewhile
 
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import FieldTable
-from millstream_server.logs.fields.streams import JSON_OBJECT_FIELD, TOPIC, json_field, label_field
+from millstream_server.logs.fields.loki.streams import (
+    JSON_OBJECT_FIELD,
+    TOPIC,
+    json_field,
+    label_field,
+)
 from millstream_server.search.logql.columns.processed_columns import labels_read, runs_on_columns
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.pipeline.stages import reads_text

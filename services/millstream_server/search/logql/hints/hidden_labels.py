@@ -8,7 +8,7 @@ site in ``host``, then ``| json`` must call that field ``host_extracted``. Relea
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from millstream_server.logs.fields.streams import (
+from millstream_server.logs.fields.loki.streams import (
     ADDED_LABELS,
     DETECTED_LEVEL,
     EXPORTED_TOPIC,

@@ -14,13 +14,13 @@ from typing import Any
 
 import msgspec
 
-from millstream_server.logs.fields.otlp_names import (
+from millstream_server.logs.fields.loki.otlp_names import (
     LOKI_OTLP_PATH,
     RESOURCE_LABELS,
     attribute_pairs,
     value_text,
 )
-from millstream_server.logs.fields.streams import ADDED_LABELS, SERVICE_NAME, TOPIC
+from millstream_server.logs.fields.loki.streams import ADDED_LABELS, SERVICE_NAME, TOPIC
 from millstream_server.search.logql.hints.hidden_labels import HISTOGRAM_LABELS
 from millstream_server.search.logql.hints.probe import Probe
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for

@@ -9,8 +9,13 @@ A label that Millstream has added does not hide a field, which becomes ``NAME_ex
 
 from collections.abc import Iterable
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import ADDED_LABELS, EXTRACTED, is_added_label, sanitized
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import (
+    ADDED_LABELS,
+    EXTRACTED,
+    is_added_label,
+    sanitized,
+)
 
 _RESERVED_PREFIX = "__"
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import msgspec
 
-from millstream_server.logs.fields.json_object import RepeatedValues, parse_object
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.streams import NAMES_LENGTH_MAX, SHORT_LENGTH_MAX, sanitized
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.loki.streams import NAMES_LENGTH_MAX, SHORT_LENGTH_MAX, sanitized
+from millstream_server.logs.fields.parsing.json_object import RepeatedValues, parse_object
 from millstream_server.logs.formats.table.shared import QUOTED
 from millstream_server.logs.formats.text import without_surrogates
 from millstream_server.search.logql.pipeline.processed import Needed, ProcessedLine

@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchVerdict
-from millstream_server.logs.fields import streams
-from millstream_server.logs.fields.keys import BYTES_KEY
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import Fields
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.members import Fields
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki import streams
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.search.language.parser import QueryError
 from millstream_server.search.logql.errors import LogQLError

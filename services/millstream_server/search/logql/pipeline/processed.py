@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from millstream_server.logs.fields.streams import EXTRACTED, MILLSTREAM_LABELS, is_added_label
+from millstream_server.logs.fields.loki.streams import EXTRACTED, MILLSTREAM_LABELS, is_added_label
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.search.logql.templates.functions.limits import Budget
 

@@ -8,14 +8,14 @@ spell, such as ``topic``.
 import operator
 from collections.abc import Iterator
 
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.streams import (
+from millstream_server.logs.fields.loki.streams import (
     DETECTED_LEVEL,
     SERVICE_NAME,
     TOPIC,
     UNKNOWN_SERVICE,
 )
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.logql.pipeline.addresses import common_prefix
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from millstream_server.logs.fields.streams import EXTRACTED, MILLSTREAM_LABELS
+from millstream_server.logs.fields.loki.streams import EXTRACTED, MILLSTREAM_LABELS
 from millstream_server.search.logql.pipeline.formats import (
     assignments_of,
     decolorize,

@@ -8,7 +8,7 @@ after a parser, can only mean the field. Such a parser is followed by
 
 from typing import TypeVar
 
-from millstream_server.logs.fields.streams import EXTRACTED, TOPIC
+from millstream_server.logs.fields.loki.streams import EXTRACTED, TOPIC
 from millstream_server.search.logql.pipeline.formats import templates_of
 from millstream_server.search.logql.rewrites.nodes import with_replaced
 from millstream_server.search.logql.syntax import tree

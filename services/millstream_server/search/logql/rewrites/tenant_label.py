@@ -10,7 +10,7 @@ from typing import TypeVar, cast
 
 from msgspec.structs import replace
 
-from millstream_server.logs.fields.streams import TOPIC
+from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.search.logql.pipeline.stages import may_change
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.printer import format_query

@@ -11,7 +11,7 @@ from msgspec import json
 
 from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.streams import TOPIC
+from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, TENANT_PREFIX

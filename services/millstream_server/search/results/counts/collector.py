@@ -6,7 +6,7 @@ from millstream.v1 import errors_pb2
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import field_named
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.results.counts.scanned_groups import write_groups
 from millstream_server.search.scan.counting.counter import (
     GroupCounter,

@@ -22,7 +22,7 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
     SearchSpanResponse,
     ValueUsage,
 )
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.results.counts.ranking import NO_SCORE, SeriesRanking, SeriesScorer
 from millstream_server.search.results.counts.scanned_groups import ScannedGroups, portions_of
 from millstream_server.search.results.counts.steps import (

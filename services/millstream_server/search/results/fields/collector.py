@@ -23,12 +23,13 @@ from millstream_server.logs.fields.bulk.own_values import (
     spelled_type_codes,
     with_all_lines,
 )
-from millstream_server.logs.fields.listed_names import (
+from millstream_server.logs.fields.extraction.names import (
     IMPLICIT_NAMES,
+    KEY,
+    TOPIC,
 )
-from millstream_server.logs.fields.names import KEY, TOPIC
-from millstream_server.logs.fields.numbers import unmarked, without_zero_sign
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.own_values.value_groups import group_texts
+from millstream_server.logs.fields.parsing.numbers import unmarked, without_zero_sign
 from millstream_server.logs.formats.folding import fold
 from millstream_server.sealing.columns.tallies.kept_values import TOP_MAX
 from millstream_server.sealing.columns.tallies.reader import FieldTally, TalliedRows

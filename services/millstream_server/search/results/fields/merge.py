@@ -12,8 +12,8 @@ from itertools import repeat
 
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.line_field import cached_field
-from millstream_server.logs.fields.listed_names import OPTIONAL_PREFIXES
+from millstream_server.logs.fields.extraction.names import OPTIONAL_PREFIXES
+from millstream_server.logs.fields.own_values.line_field import cached_field
 from millstream_server.search.results.fields import pruning
 from millstream_server.search.results.fields.pruning import (
     SPELLINGS_MAX,

@@ -4,8 +4,8 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from millstream_server.logs.fields.numbers import in_group_notation
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.own_values.value_groups import group_texts
+from millstream_server.logs.fields.parsing.numbers import in_group_notation
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.terms.values import EXACT_MARK, digest
 

@@ -16,8 +16,8 @@ from millstream_server.logs.columns.cells import IRREGULAR, as_readings
 from millstream_server.logs.columns.lists import Objects, booleans_of, integers_of, numbered
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.derived_fields.fields import PATTERN, field_for
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, SERVICE_NAME, stream_label
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.logs.patterns.bulk.line_signatures import (
     LineSignatures,
     signatures_from_cells,

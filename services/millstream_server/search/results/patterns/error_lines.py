@@ -18,9 +18,9 @@ from millstream_server.logs.columns.cells import IRREGULAR, Cell, Irregular, as_
 from millstream_server.logs.columns.lists import Objects, booleans_of
 from millstream_server.logs.columns.table import FieldTable, Integers, group_rows
 from millstream_server.logs.derived_fields.fields import ANY_TRACE_ID
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.numbers import number_in
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.patterns.causes import SPAN_KINDS, kind_of
 from millstream_server.logs.patterns.generalizing import one_line
 from millstream_server.logs.patterns.signatures import STATUS

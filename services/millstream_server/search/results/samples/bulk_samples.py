@@ -15,8 +15,8 @@ import numpy as np
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import Objects, booleans_of, integers_of
 from millstream_server.logs.columns.table import Floats, Integers, group_rows
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.streams import DERIVED_FROM
+from millstream_server.logs.fields.loki.streams import DERIVED_FROM
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.columns.parser_labels import parser_values
 from millstream_server.search.logql.columns.processed_columns import (
     ProcessedColumns,

@@ -7,10 +7,10 @@ import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, TOPIC, loki_nanos
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, TOPIC, loki_nanos
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.columns.stored_labels import stored_json_labels
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline

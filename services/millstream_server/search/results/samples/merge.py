@@ -6,8 +6,8 @@ from typing import Any
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.streams import TOPIC, label_field
+from millstream_server.logs.fields.loki.streams import TOPIC, label_field
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.series import Labels, Matrix

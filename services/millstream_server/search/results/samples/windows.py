@@ -3,7 +3,7 @@
 from math import gcd
 from typing import NamedTuple
 
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 
 #: The index of a window, and the index after a later one. Windows may overlap, so lines are kept
 #: once for the span of all windows that contain them.

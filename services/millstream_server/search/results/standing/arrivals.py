@@ -12,7 +12,7 @@ from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.spans import span_duration_ms
+from millstream_server.logs.fields.traces.spans import span_duration_ms
 from millstream_server.search.results.standing.old_lines import stated_age_ms
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.search.scan.selected_rows import SelectedRows

@@ -6,7 +6,7 @@ from functools import cache, partial
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingCounts, StandingResults
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.schemas.decoding.registry import RegistryNeeded
 from millstream_server.search.results.standing.arrivals import (

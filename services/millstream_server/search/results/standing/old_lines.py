@@ -14,9 +14,9 @@ import numpy as np
 from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import booleans_of
-from millstream_server.logs.fields.fine_time import NANOS_PER_MS
-from millstream_server.logs.fields.line_time import line_time_ns
-from millstream_server.logs.fields.spans import span_duration_ms
+from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
+from millstream_server.logs.fields.times.line_time import line_time_ns
+from millstream_server.logs.fields.traces.spans import span_duration_ms
 from millstream_server.logs.formats.times import DATE_LAYOUTS
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange

@@ -21,9 +21,9 @@ from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.derived_fields.fields import PATTERN, PatternField, field_for
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import label_field
-from millstream_server.logs.fields.values import LineValues
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import label_field
+from millstream_server.logs.fields.own_values.values import LineValues
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.logs.patterns.bulk.line_signatures import (
     LineSignatures,

@@ -6,7 +6,7 @@ from functools import lru_cache
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.derived_fields.fields import derived_field, field_named
-from millstream_server.logs.fields.names import TOPIC
+from millstream_server.logs.fields.extraction.names import TOPIC
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.language.parser import split_positions
 from millstream_server.search.language.positions import everywhere

@@ -15,8 +15,8 @@ import numpy as np
 from msgspec import json
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import TOPIC, stream_labels
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import TOPIC, stream_labels
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for

@@ -7,9 +7,9 @@ the other items of those orders.
 from collections.abc import Iterator, Sequence
 
 from millstream_server.logs.derived_fields.fields import shown_name_of
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import Position
+from millstream_server.logs.fields.extraction.locations import Position
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.values import quoted_name
 
@@ -48,6 +48,6 @@ class ArrayFilters:
 def _has_other_elements(line: ParsedLine, filtered: LineField, measured: LineField) -> bool:
     """False if all measured elements of a line have the same value in the filtered field."""
     own, count = filtered.read(line).own, len(measured.read(line).own)
-    if count < 2 or not any(place.position is Position.ELEMENT for place, _ in own):
+    if count < 2 or not any(location.position is Position.ELEMENT for location, _ in own):
         return False
     return len(own) < count or any(value != own[0][1] for _, value in own)

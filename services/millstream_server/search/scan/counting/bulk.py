@@ -10,8 +10,8 @@ from itertools import compress, count, repeat
 from operator import add, not_
 from typing import TypeVar
 
-from millstream_server.logs.fields.numbers import without_padding
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.own_values.value_groups import group_texts
+from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest, has_other_notation
 

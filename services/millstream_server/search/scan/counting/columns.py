@@ -13,8 +13,8 @@ from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.derived_fields.fields import SIZE_FIELD, derived_field
 from millstream_server.logs.fields.bulk.origins import label_fields
-from millstream_server.logs.fields.names import KEY
-from millstream_server.logs.fields.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
+from millstream_server.logs.fields.extraction.names import KEY
+from millstream_server.logs.fields.loki.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
 from millstream_server.search.scan.counting.bulk import add_counts, labels_for, other_notations
 from millstream_server.search.scan.counting.counter import (

@@ -13,8 +13,8 @@ from operator import itemgetter, not_
 from typing import NamedTuple
 
 from millstream_server.logs.derived_fields.fields import shown_name_of
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.language.series import series_of
 from millstream_server.search.scan.counting.array_filters import ArrayFilters
 from millstream_server.search.scan.counting.bulk import (

@@ -8,8 +8,8 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Booleans, Cell, CellReadings
 from millstream_server.logs.columns.table import Cells
-from millstream_server.logs.fields.numbers import without_zero_sign
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.own_values.value_groups import group_texts
+from millstream_server.logs.fields.parsing.numbers import without_zero_sign
 from millstream_server.search.scan.counting.bulk import other_notations
 from millstream_server.search.terms.values import EMPTY_TEXT, EXACT_MARK, exact
 

@@ -13,7 +13,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.cells import Booleans, MatchVerdict
 from millstream_server.logs.derived_fields.derived_cells import table_of
 from millstream_server.logs.derived_fields.fields import DerivedField
-from millstream_server.logs.fields.bulk.model.table import PlacedValues
+from millstream_server.logs.fields.bulk.model.table import LocatedValues
 from millstream_server.logs.fields.bulk.spelling.nested_names import has_spelled_path, may_have_path
 from millstream_server.logs.fields.bulk.unparsed import (
     always_seen,
@@ -21,10 +21,10 @@ from millstream_server.logs.fields.bulk.unparsed import (
     partial_table,
     whole_messages,
 )
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.names import KEY
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.names import KEY
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 from millstream_server.logs.fields.spelling.requirements import with_parsers
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.terms.exists import Exists
@@ -43,8 +43,8 @@ def condition_by_bytes(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     if not term.field.is_in_record:
         matches = np.full(len(block), term.matches(ParsedLine(block.topic, None, None, ())))
         return MatchVerdict(matches, matches | isinstance(term, HasMember))
-    placed = in_envelopes(term.field, block.lines.raw.headers, lambda: block.keys)
-    in_envelope = _by_occurrences(term, placed, len(block))
+    located = in_envelopes(term.field, block.lines.raw.headers, lambda: block.keys)
+    in_envelope = _by_occurrences(term, located, len(block))
     known = MatchVerdict(in_envelope.certain, np.ones(len(block), bool))
     certain, possible = block.refined(known, partial(_by_spelling, term))
     return MatchVerdict(certain, possible | in_envelope.possible)
@@ -61,22 +61,22 @@ def condition_by_parsing(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     return term.decide_occurrences(column)
 
 
-def _by_occurrences(term: FieldTerm, placed: list[PlacedValues], row_count: int) -> MatchVerdict:
+def _by_occurrences(term: FieldTerm, located: list[LocatedValues], row_count: int) -> MatchVerdict:
     """Return the lines that match because of some of their occurrences, and those that may."""
     with_mentions = term.seeing(mentions=True)
     nothing = np.zeros(row_count, bool)
 
-    def decide(parts: list[PlacedValues]) -> MatchVerdict:
+    def decide(parts: list[LocatedValues]) -> MatchVerdict:
         if not parts:
             return MatchVerdict(nothing, nothing)
         return with_mentions.decide_occurrences(partial_table(term.field, parts, row_count))
 
-    verdict = decide(placed)
+    verdict = decide(located)
     if isinstance(term, OwnValueTerm):
         return verdict._replace(certain=nothing)
     # These terms test every text, so only the rest of a line can add a match.
-    seen = always_seen(term.field, placed, with_mentions=term.with_mentions)
-    certain = verdict.certain if len(seen) == len(placed) else decide(seen).certain
+    seen = always_seen(term.field, located, with_mentions=term.with_mentions)
+    certain = verdict.certain if len(seen) == len(located) else decide(seen).certain
     return MatchVerdict(certain, verdict.possible)
 
 

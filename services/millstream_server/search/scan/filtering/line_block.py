@@ -14,7 +14,7 @@ from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk.origins import label_name, with_labels
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.streams import DERIVED_FROM
+from millstream_server.logs.fields.loki.streams import DERIVED_FROM
 
 
 class LineBlock:

@@ -4,7 +4,7 @@ import re
 from functools import lru_cache
 from itertools import chain
 
-from millstream_server.logs.fields.keys import SERVICE
+from millstream_server.logs.fields.parsing.keys import SERVICE
 from millstream_server.logs.fields.spelling.requirements import (
     FormatLiteral,
     LevelNumbers,

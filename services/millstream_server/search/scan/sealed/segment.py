@@ -39,8 +39,8 @@ from millstream_server.logs.fields.bulk.origins import (
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.corrections.steps import has_corrections
-from millstream_server.logs.fields.keys import SERVICE
-from millstream_server.logs.fields.streams import JSON_PREFIX
+from millstream_server.logs.fields.loki.streams import JSON_PREFIX
+from millstream_server.logs.fields.parsing.keys import SERVICE
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.runtime.system.cache_budget import LruCache
@@ -60,13 +60,13 @@ from millstream_server.sealing.columns.tallies.reader import (
     possible_elements,
     rare_cells,
 )
-from millstream_server.sealing.format_changes.parser_changes import file_changes, groups_by_parsers
-from millstream_server.sealing.format_changes.suspects import (
+from millstream_server.sealing.format_changes.doubtful_groups import (
     EXAMINED_COLUMNS,
     ClearedValues,
-    SuspectColumns,
-    SuspectGroups,
+    DoubtfulColumns,
+    DoubtfulGroups,
 )
+from millstream_server.sealing.format_changes.parser_changes import file_changes, groups_by_parsers
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import (
@@ -104,7 +104,7 @@ T = TypeVar("T")
 # Decoded summaries take up to about this many times the memory of their bytes.
 _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
-# A refresh copies the whole file. It pays if at least this share of the row groups are suspects.
+# A refresh copies the whole file. It pays if at least this share of the row groups are doubtful.
 _REFRESHED_SHARE_MIN = 0.1
 
 
@@ -306,7 +306,7 @@ class SearchedSegment:
         groups = list(filter(self._has_events, groups)) if required else []
         lacking: set[int] = set()
         for column in self.columns_for(required if groups else ()):
-            cleared = sorted(set(groups) - lacking - self._suspects_for([column.field]))
+            cleared = sorted(set(groups) - lacking - self._doubtful_for([column.field]))
             if column.kind == "integer" and cleared:
                 lacking.update(self._lacking(cleared, column, required[column.field]))
         return lacking
@@ -334,7 +334,7 @@ class SearchedSegment:
         if any(term.conditions()) and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
             unaffected = self.unaffected(wanted)
             names = {each.field.name for each in term.conditions()}
-            cleared = ClearedValues(values, list(self._suspects_for(names, unaffected)))
+            cleared = ClearedValues(values, list(self._doubtful_for(names, unaffected)))
             summaries = LabelledGroups(cleared, partial(self.stream_summaries, unaffected))
             is_possible = term.decide(summaries).possible.tolist()
             groups = [group for group in groups if is_possible[group]]
@@ -348,13 +348,13 @@ class SearchedSegment:
             return groups
 
     def unaffected(self, wanted: ScanFilter) -> frozenset[int]:
-        """Return the suspects whose outdated rows cannot match a filter. Their columns and
-        summaries are valid for a search with this filter, and for no other."""
+        """Return the doubtful row groups whose outdated rows cannot match a filter. Their columns
+        and summaries are valid for a search with this filter, and for no other."""
         if not (self._changes and self._changes.rules) or self._is_corrected:
             return frozenset()
         required = requirements_of(wanted)
         values = self._summary(VALUE_SUMMARIES, ValueSummaries) if required else None
-        return frozenset(self._suspects.groups.unaffected(required, values) if values else ())
+        return frozenset(self._doubtful.groups.unaffected(required, values) if values else ())
 
     def places(self, lookup: TextLookup, groups: Sequence[int]) -> list[list[int]]:
         """Like ``TextLookup.places``. The lists are empty if the index cannot be used."""
@@ -379,9 +379,9 @@ class SearchedSegment:
             return None
         counts = copy(counts)
         for field in counts.table.columns:
-            if suspects := self._suspects_for([field], unaffected):
-                is_suspected = np.isin(counts.row_groups, list(suspects))
-                counts.table = _with_irregular(counts.table, field, is_suspected)
+            if doubtful := self._doubtful_for([field], unaffected):
+                is_doubtful = np.isin(counts.row_groups, list(doubtful))
+                counts.table = _with_irregular(counts.table, field, is_doubtful)
         labels = label_fields(names)
         if not labels:
             return counts
@@ -400,9 +400,9 @@ class SearchedSegment:
         streams = self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
         if streams and self._changes:
             # The origins follow from the headers, which no user's parser reads differently.
-            streams = streams.without(self._suspects.groups.with_table_changes)
+            streams = streams.without(self._doubtful.groups.with_table_changes)
             return streams.without_derived(
-                self._suspects_for(line_fields(DERIVED_FIELDS), unaffected)
+                self._doubtful_for(line_fields(DERIVED_FIELDS), unaffected)
             )
         return streams
 
@@ -532,23 +532,23 @@ class SearchedSegment:
             return groups_by_parsers(groups, rules, values, requirements_of(wanted))
         return {wanted.parsers: groups}
 
-    def _suspects_for(self, names: Collection[str], unaffected: Collection[int] = ()) -> set[int]:
-        suspects = self._suspects.numbers(self.columns_for(names)) if self._changes else ()
-        return set(suspects).difference(unaffected)
+    def _doubtful_for(self, names: Collection[str], unaffected: Collection[int] = ()) -> set[int]:
+        doubtful = self._doubtful.numbers(self.columns_for(names)) if self._changes else ()
+        return set(doubtful).difference(unaffected)
 
     @cached_property
-    def _suspects(self) -> SuspectColumns:
+    def _doubtful(self) -> DoubtfulColumns:
         """The worker keeps them with the summaries, so it examines each row group only once."""
 
-        def load() -> tuple[SuspectColumns, int]:
+        def load() -> tuple[DoubtfulColumns, int]:
             assert self._changes is not None
-            groups = SuspectGroups(self._changes, self._file, self._index)
-            suspects = SuspectColumns(groups, self._file, self.parsers)
-            row_count = sum(self.groups[group].row_count for group in suspects.numbers([None]))
-            return suspects, row_count // 8 + _ENTRY_BYTES
+            groups = DoubtfulGroups(self._changes, self._file, self._index)
+            doubtful = DoubtfulColumns(groups, self._file, self.parsers)
+            row_count = sum(self.groups[group].row_count for group in doubtful.numbers([None]))
+            return doubtful, row_count // 8 + _ENTRY_BYTES
 
-        suspects: SuspectColumns = self._summaries.get((self._file.id, self.parsers), load)
-        return suspects
+        doubtful: DoubtfulColumns = self._summaries.get((self._file.id, self.parsers), load)
+        return doubtful
 
     def _outdated_rows(
         self,
@@ -557,15 +557,15 @@ class SearchedSegment:
         unaffected: Collection[int] = (),
     ) -> list[Booleans]:
         """Return the rows that may be wrong in each column. None stands for the nanoseconds."""
-        suspects = self._suspects.groups.numbers
-        if any(group in suspects for group in groups):
-            self._is_outdated |= len(suspects) >= _REFRESHED_SHARE_MIN * len(self.groups)
+        doubtful = self._doubtful.groups.numbers
+        if any(group in doubtful for group in groups):
+            self._is_outdated |= len(doubtful) >= _REFRESHED_SHARE_MIN * len(self.groups)
         affected = [group for group in groups if group not in unaffected]
-        unexamined = self._suspects.unexamined(affected, columns)
+        unexamined = self._doubtful.unexamined(affected, columns)
         with self._reading(unexamined, EXAMINED_COLUMNS):
             self._file.require(unexamined, EXAMINED_COLUMNS)
             by_group = [
-                self._suspects.outdated_in(self._file, group, columns)
+                self._doubtful.outdated_in(self._file, group, columns)
                 if group in affected
                 else [np.zeros(self.groups[group].row_count, bool)] * len(columns)
                 for group in groups

@@ -72,7 +72,7 @@ class SealedRecordSource:
         self._borders = [offsets.start, *inner, offsets.stop]
         self.part_count = len(self._groups)
         self._current: SealedBlock | None = None
-        # The suspects that the filter of the current pass need not examine.
+        # The doubtful row groups that the filter of the current pass need not examine.
         self._unaffected: frozenset[int] = frozenset()
         # Those of all passes so far, and filters for the services that the search may name.
         self._spared: set[int] = set()
@@ -185,7 +185,7 @@ class SealedRecordSource:
         fields = fields_named_by(term)
         if term is None or not self._segment.columns_for(stored_sources(fields)):
             return False
-        # The rows of the searched service may prove a match without examining any suspect.
+        # The rows of the searched service may prove a match without examining doubtful row groups.
         for service in filter(self._segment.unaffected, self._services):
             service_term = compiled(service).term
             assert service_term is not None
@@ -195,8 +195,8 @@ class SealedRecordSource:
         return self._has_certain_row(term, selection)
 
     def _has_certain_row(self, term: Term, selection: Selection) -> bool:
-        """The term must imply the selection's filter. A probe is not worth examining a suspect
-        that the search itself has spared."""
+        """The term must imply the selection's filter. A probe is not worth examining a doubtful row
+        group that the search itself has spared."""
         fields = fields_named_by(term)
         for number in self._possible(selection):
             if number in self._spared and number not in self._unaffected:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.fields.streams import PUSHED_FIELD
+from millstream_server.logs.fields.loki.streams import PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import (

@@ -7,7 +7,7 @@ from zlib import crc32
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest
-from millstream_server.logs.fields.numbers import without_padding
+from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.schemas.decoding import SchemaUse

@@ -5,7 +5,7 @@ import pytest
 from millstream_server.alerts.decisions.machine import initial_state
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import query_of
-from millstream_server.logs.fields.numbers import marked
+from millstream_server.logs.fields.parsing.numbers import marked
 from millstream_server.search.standing.reading.reader import _identified
 from millstream_server.search.terms.values import EMPTY_TEXT, abbreviated, digest, exact
 from tests.fakes.alert_world import World

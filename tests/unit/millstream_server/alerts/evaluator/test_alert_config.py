@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.settings import alert_config
+from millstream_server.node.config.settings import alert_config
 
 pytestmark = pytest.mark.slow
 

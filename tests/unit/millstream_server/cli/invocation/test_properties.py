@@ -11,7 +11,7 @@ from millstream_server.cli.invocation.properties import (
     parse_assignments,
     read_properties_file,
 )
-from millstream_server.node.config_sources import load_config
+from millstream_server.node.config.sources import load_config
 
 
 def flags(**given: Any) -> dict[str, Any]:

@@ -5,8 +5,8 @@ from random import Random
 from millstream_server.logs.columns.texts import Texts, matching, visible
 from millstream_server.logs.fields.bulk.layers.logfmt import consist_of_pairs
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import for_whole_texts, relaxed
-from millstream_server.logs.fields.layers import compiled_formats
-from millstream_server.logs.fields.pairs import WHOLE_LOGFMT
+from millstream_server.logs.fields.parsing.layers import compiled_formats
+from millstream_server.logs.fields.parsing.pairs import WHOLE_LOGFMT
 from millstream_server.logs.formats.text import visible_text, without_colours
 from tests.fakes.odd_lines import SAMPLE_TEXTS
 

@@ -7,7 +7,7 @@ import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import field_for
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.language.parser import extractions_in, parse_query
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.source import BatchSource

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from millstream_server.logs.derived_fields.fields import DURATION, field_for
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from tests.fakes.memory_search import MemoryCluster
 
 ACCESS = '::1 - - [31/Jan/2026:12:00:00 +0000] "GET / HTTP/1.1" 200 9 "-" "curl"'

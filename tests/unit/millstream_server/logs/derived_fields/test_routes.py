@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.derived_fields.routes import routes_in
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 
 IDS = [
     "7",

@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from millstream import CoreFields
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.members import NESTED
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.members import NESTED
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.table import ALIASES
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.prefilter.literals import Prefilter

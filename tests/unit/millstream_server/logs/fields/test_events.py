@@ -16,12 +16,12 @@ from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.own_levels import own_levels
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.cells import counted_cell
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import DETECTED_LEVEL, label_field, stream_label
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import DETECTED_LEVEL, label_field, stream_label
+from millstream_server.logs.fields.own_values.cells import counted_cell
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ONLY_EVENTS, ParserSet
 from millstream_server.search.language.parser import parse_query

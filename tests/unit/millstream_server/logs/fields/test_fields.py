@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from tests.log_formats import WRAPPERS

@@ -6,10 +6,10 @@ from datetime import UTC
 import pytest
 
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.line_time import line_time_ns
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.times.line_time import line_time_ns
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.logs.formats.text import NO_BREAK_SPACES
 from millstream_server.logs.masking.rule import MaskRule

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.language.erasure_query import ErasureQuery
 from tests.fakes.parsed_lines import rule

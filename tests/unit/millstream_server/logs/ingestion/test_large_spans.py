@@ -6,8 +6,8 @@ import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 from millstream.logging.shortening import MARK
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.spans import is_received_span
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.traces.spans import is_received_span
 from millstream_server.logs.ingestion.otlp.signals import TRACES
 from millstream_server.logs.patterns.signatures import signature_of
 from tests.unit.millstream_server.logs.ingestion.test_otlp_lines import NOW_NS, CollectingWriter

@@ -13,7 +13,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.batch_building import batches_of_lines
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_headers, check_payloads, parse_batches
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.logs.ingestion import json_cursor, writer
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
 from millstream_server.logs.ingestion.loki import pieces, protobuf_push, storing

@@ -13,8 +13,8 @@ from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.spans import is_received_span, span_duration_ms
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.traces.spans import is_received_span, span_duration_ms
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.logs.ingestion.otlp.signals import TRACES

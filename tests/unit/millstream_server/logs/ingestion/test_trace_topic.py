@@ -6,8 +6,8 @@ from millstream_metadata.decisions.version import VersionLimit, decide_raise
 from millstream_metadata.export import export_metadata
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.node.config_sources import load_config
-from millstream_server.node.settings import trace_topic
+from millstream_server.node.config.settings import trace_topic
+from millstream_server.node.config.sources import load_config
 from tests.fakes import metadata_images as images
 
 TRACES, LOGS = "otlp.traces.topic", "otlp.logs.topic"

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.table import TEXT_FORMATS
 from millstream_server.logs.masking.candidates import _SEARCHED_ITEMS_MAX
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns

@@ -9,9 +9,9 @@ import pytest
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.entries.reader import EntryReader
 from millstream_server.logs.entries.source_parsers import ParserSource
-from millstream_server.logs.fields.layer_levels import layer_rank
-from millstream_server.logs.fields.levels import LEVEL
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.extraction.layer_levels import layer_rank
+from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.masking.format_fields import FormatFields
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from tests.fakes.odd_lines import check_extraction

@@ -3,9 +3,9 @@
 from pathlib import Path
 from types import SimpleNamespace
 
-from millstream_server.logs.fields.levels import LEVEL, shown_level
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.levels import LEVEL, shown_level
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS, ParserSet
 from millstream_server.logs.parsers.topic_parsers import decode_rule, parsers_for, rules_for
 from millstream_server.runtime.text.log_topics import LogTopics

@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.patterns.novelty import pattern_id, recognize
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.search.language.parser import parse_query

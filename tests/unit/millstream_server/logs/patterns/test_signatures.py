@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.patterns.signatures import example_of, signature_of
 from millstream_server.search.language.parser import parse_query
 

@@ -14,14 +14,14 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings
 from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.derived_fields.fields import field_for
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.sealing.columns import derived_blocks
 from millstream_server.sealing.columns.cell_blocks import decode_cells, encode_cells
 from millstream_server.sealing.columns.derived_blocks import RULES_VERSIONS, STORED_FIELDS
 from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK
-from millstream_server.sealing.format_changes import suspects
+from millstream_server.sealing.format_changes import doubtful_groups
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet.derived import fields_with_blocks
 from millstream_server.sealing.parquet.reader import SealedFile
@@ -219,7 +219,7 @@ def test_cells_follow_a_changed_table_of_formats(seed, monkeypatch):
     random = Random(seed)
     [other] = modules_with(edited_table(*random.sample(list(EDITS), 6)), "sealing.worker.run")
     monkeypatch.setattr(sealed_files, "run_job", other.run_job)
-    monkeypatch.setattr(suspects, "_is_broad", lambda _: False)
+    monkeypatch.setattr(doubtful_groups, "_is_broad", lambda _: False)
     disk = Disk()
     source = disk.seal(Batches().add(lines_for_edits(random, 20).values))
     assert 0 < checked_share(disk, source) < 1
@@ -263,7 +263,7 @@ def test_the_golden_blocks_have_the_values_of_the_current_rules():
     """If a value differs, increase its field's version, and seal the same lines again."""
     disk, source = golden(GOLDEN, 978)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(suspects, "_is_broad", lambda _: False)
+        patch.setattr(doubtful_groups, "_is_broad", lambda _: False)
         assert checked_share(disk, source) > 0.5
 
 

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import astuple
 
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields.streams import JSON_OBJECT_FIELD, json_field
+from millstream_server.logs.fields.loki.streams import JSON_OBJECT_FIELD, json_field
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet.derived import LABEL_SUMMARIES, read_summaries

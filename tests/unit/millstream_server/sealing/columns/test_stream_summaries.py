@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields import streams
-from millstream_server.logs.fields.streams import PUSHED_FIELD, PushedStream, label_field
+from millstream_server.logs.fields.loki import streams
+from millstream_server.logs.fields.loki.streams import PUSHED_FIELD, PushedStream, label_field
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.parquet import derived

@@ -14,15 +14,15 @@ from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.fields.bulk import listed_values
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.cells import cell_of
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.cells import cell_of
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.sealing.columns.packing import PackedNumbers
 from millstream_server.sealing.columns.tallies import kept_values, slices, writer
 from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK
 from millstream_server.sealing.columns.tallies.reader import TallyBlock
-from millstream_server.sealing.format_changes import suspects
+from millstream_server.sealing.format_changes import doubtful_groups
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.results.fields import collector, pruning
@@ -307,7 +307,7 @@ async def test_lists_follow_a_changed_table_of_formats(seed, tmp_path, monkeypat
     random = Random(seed)
     [other] = modules_with(edited_table(*random.sample(list(EDITS), 6)), "sealing.worker.run")
     monkeypatch.setattr(sealed_search, "run_job", other.run_job)
-    monkeypatch.setattr(suspects, "_is_broad", lambda _: False)
+    monkeypatch.setattr(doubtful_groups, "_is_broad", lambda _: False)
     batches = batches_of([*lines_for_edits(random, 20).values, *orders(100)])
     await check_equal_lists(SealedLog(tmp_path, batches, group_bytes=15_000))
 

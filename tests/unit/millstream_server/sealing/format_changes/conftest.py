@@ -2,10 +2,10 @@
 
 import pytest
 
-from millstream_server.sealing.format_changes import suspects
+from millstream_server.sealing.format_changes import doubtful_groups
 
 
 @pytest.fixture
 def prompt_examinations(monkeypatch):
     """Postpone no examination, which would make all cells irregular."""
-    monkeypatch.setattr(suspects, "_is_broad", lambda _: False)
+    monkeypatch.setattr(doubtful_groups, "_is_broad", lambda _: False)

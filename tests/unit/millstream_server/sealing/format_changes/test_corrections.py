@@ -10,9 +10,9 @@ import pytest
 from msgspec.structs import astuple
 
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields.cells import cell_of
 from millstream_server.logs.fields.corrections import steps
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.cells import cell_of
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names

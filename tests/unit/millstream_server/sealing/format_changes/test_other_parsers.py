@@ -10,8 +10,8 @@ from msgspec.structs import astuple
 
 from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_NGINX
 from millstream_server.logs.columns.cells import IRREGULAR
-from millstream_server.logs.fields.cells import cell_of
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.cells import cell_of
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.sealing.format_changes.changes import TableChange
 from millstream_server.sealing.format_changes.parser_changes import RuleChange, file_changes

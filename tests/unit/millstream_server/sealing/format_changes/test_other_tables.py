@@ -8,7 +8,7 @@ import pyarrow.parquet as pq
 import pytest
 from msgspec import msgpack
 
-from millstream_server.sealing.format_changes import suspects
+from millstream_server.sealing.format_changes import doubtful_groups
 from millstream_server.sealing.format_changes.recording import current_recording, recorded_table
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.search.language.parser import parse_query
@@ -59,7 +59,7 @@ def random_case(seed):
 
 @pytest.mark.parametrize("seed", range(5))
 async def test_searches_counts_and_statistics_follow_the_current_table(seed, tmp_path, monkeypatch):
-    monkeypatch.setattr(suspects, "_USES_BEFORE_EXAMINATION", 1 + seed)
+    monkeypatch.setattr(doubtful_groups, "_USES_BEFORE_EXAMINATION", 1 + seed)
     random, edits, lines = random_case(seed)
     batches = batches_of(lines)
     stored = (SealedLog, ArchivedLog)[seed % 2]
@@ -132,7 +132,7 @@ def test_files_that_record_no_table_keep_their_columns_after_a_change(name):
     [later] = modules_with(table, "search.scan.sealed.segment")
     disk = Disk()
     segment = opened(disk, golden(disk, name, 1200), later.SearchedSegment)
-    for _ in range(2 * suspects._USES_BEFORE_EXAMINATION):
+    for _ in range(2 * doubtful_groups._USES_BEFORE_EXAMINATION):
         cells = segment.fields(range(len(segment.groups)), ["status", "level"]).cells("status")
     assert cells.at(np.arange(1200)) == ["200", "201", "202"] * 400
     assert not segment.count_summaries().table.cells("level").irregular().any()
@@ -158,7 +158,7 @@ async def levels_in(log):
 
 
 @pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
-async def test_a_count_reads_only_suspects_and_parses_only_outdated_rows(
+async def test_a_count_reads_only_doubtful_groups_and_parses_only_outdated_rows(
     stored, tmp_path, monkeypatch
 ):
     batches = with_billed_lines(12, [5])
@@ -193,8 +193,10 @@ async def test_a_broad_change_parses_only_the_rows_that_the_prefilter_leaves(
     assert set(map(bytes.strip, work.parsed_lines)) == {failed}
 
 
-async def test_a_suspect_that_is_often_used_is_cleared_and_not_read_again(tmp_path, monkeypatch):
-    monkeypatch.setattr(suspects, "_USES_BEFORE_EXAMINATION", 2)
+async def test_a_doubtful_group_that_is_often_used_is_cleared_and_not_read_again(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(doubtful_groups, "_USES_BEFORE_EXAMINATION", 2)
     batches = with_billed_lines(3, [])
     log = with_table(["alter a pattern"], lambda: SealedLog(tmp_path, batches, group_bytes=4000))
     work = Work(monkeypatch)
@@ -206,9 +208,11 @@ async def test_a_suspect_that_is_often_used_is_cleared_and_not_read_again(tmp_pa
     assert not work.read_groups
 
 
-async def test_a_file_with_the_current_table_has_no_suspects_to_look_for(tmp_path, monkeypatch):
+async def test_a_file_with_the_current_table_has_no_doubtful_groups_to_look_for(
+    tmp_path, monkeypatch
+):
     log = SealedLog(tmp_path, with_billed_lines(2, [1]), group_bytes=4000)
-    monkeypatch.delattr(suspects.SuspectGroups, "__init__")
+    monkeypatch.delattr(doubtful_groups.DoubtfulGroups, "__init__")
     assert await levels_in(log) == {"INFO": 99, "": 1}
     assert len((await log.search("level=info")).hits) == 99
 

@@ -12,10 +12,10 @@ import pytest
 from msgspec.structs import astuple
 
 from millstream_server.logs.derived_fields.fields import PATTERN
-from millstream_server.logs.fields import precedence
 from millstream_server.logs.fields.corrections import steps
 from millstream_server.logs.fields.corrections.correction import Correction
-from millstream_server.logs.fields.places import PAIR_SOURCES
+from millstream_server.logs.fields.extraction.locations import PAIR_SOURCES
+from millstream_server.logs.fields.own_values import precedence
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.sealing.columns.derived_blocks import STORED_FIELDS
 from millstream_server.sealing.format_changes.parser_changes import file_changes
@@ -50,8 +50,8 @@ def parser_version(version, listed_steps):
     """Give the server another parser version, which takes no pair for the value of ``n``."""
     may_be_own = precedence._may_be_own
 
-    def without_pairs(name, place):
-        return may_be_own(name, place) and not (name == "n" and place.source in PAIR_SOURCES)
+    def without_pairs(name, location):
+        return may_be_own(name, location) and not (name == "n" and location.source in PAIR_SOURCES)
 
     def clear_caches():
         for cached in (precedence.roles_of, steps.corrections_since, file_changes):

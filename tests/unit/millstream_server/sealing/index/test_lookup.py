@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.index import bitmaps, windows
 from millstream_server.sealing.index.bitmaps import build_bitmap

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from millstream_metadata.metadata_version import FINE_ORDER_VERSION
-from millstream_server.logs.fields.fine_time import nanos_of
+from millstream_server.logs.fields.times.fine_time import nanos_of
 from tests.fakes.memory_search import MemoryCluster
 
 NOON_MS = 1_769_860_800_000  # 2026-01-31 12:00 UTC

@@ -8,7 +8,7 @@ from millstream_metadata.catalog import ENDED_POLICIES_MAX, Catalog
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.cluster.topic_scope import Scope
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.removals import Removals
 from millstream_server.search.language.parser import parse_query

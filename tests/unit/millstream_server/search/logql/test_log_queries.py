@@ -10,8 +10,8 @@ import pytest
 
 from millstream_metadata.catalog import Catalog
 from millstream_protocol.errors import ServiceError
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics

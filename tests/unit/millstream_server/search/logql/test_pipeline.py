@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from millstream_server.logs.columns.table import FieldTable
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.logs.formats.table import JSON_FORMATS
 from millstream_server.search.logql.pipeline.pipeline import Pipeline, pipeline_for
 

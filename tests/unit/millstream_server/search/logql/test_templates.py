@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.logql.pipeline.pipeline import pipeline_for
 from millstream_server.search.logql.templates.functions.limits import Budget, TemplateError
 from millstream_server.search.logql.templates.functions.table import FUNCTIONS, WITH_REGEX

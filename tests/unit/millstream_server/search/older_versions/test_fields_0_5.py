@@ -19,7 +19,7 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
 )
 from millstream_server.alerts.serving.validation import check_supported
 from millstream_server.erasure.planning.plans import check_request
-from millstream_server.logs.fields.numbers import marked
+from millstream_server.logs.fields.parsing.numbers import marked
 from millstream_server.search.loki.call import query_loki
 from millstream_server.search.older_versions.fields_0_5 import (
     OLDER_FIELDS_WARNING,

@@ -6,9 +6,9 @@ from millstream.v1.search_fields_pb2 import FieldList, ListFieldsRequest
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import derived_label, label_field
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import derived_label, label_field
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.search.language.series import series_of
 from millstream_server.search.results.fields.merge import FieldTotals
 from millstream_server.search.results.hits import values_of

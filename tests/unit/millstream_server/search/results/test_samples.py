@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.streams import PushedStream, derived_nanos
+from millstream_server.logs.fields.loki.streams import PushedStream, derived_nanos
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.logql.calls.searching import scan_filter_of

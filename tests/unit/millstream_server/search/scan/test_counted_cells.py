@@ -8,7 +8,7 @@ import pytest
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.bulk.layers.chains import LayerChains
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.results.counts.collector import CountCollector
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.source import BatchSource

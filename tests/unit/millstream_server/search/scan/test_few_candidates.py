@@ -13,8 +13,8 @@ from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.fields.bulk import parsed_lines
 from millstream_server.logs.fields.bulk.spelling.nested_names import has_spelled_path, may_have_path
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import FormatLiteral
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from

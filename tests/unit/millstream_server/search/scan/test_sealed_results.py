@@ -10,7 +10,7 @@ import pytest
 from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CODEC_NUMBERS, build_batch, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.parquet import derived
 from millstream_server.search.language.parser import parse_query

@@ -9,7 +9,7 @@ import pytest
 from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.dashboards.overview import overview
-from millstream_server.logs.fields.ids import TRACE_ID_NAMES
+from millstream_server.logs.fields.traces.ids import TRACE_ID_NAMES
 from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster

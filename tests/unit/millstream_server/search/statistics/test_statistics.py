@@ -9,7 +9,7 @@ import pytest
 
 from millstream._search.results import count_from_proto
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.statistics.distinct import DistinctValues
 from millstream_server.search.statistics.partial import StatisticsPlan
 from millstream_server.search.statistics.percentiles import GAMMA

@@ -7,7 +7,7 @@ import pytest
 from millstream.v1 import search_traces_pb2 as pb
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_server.logs.fields.core_fields import interpret
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.ingestion.otlp.large_spans import shortened_span
 from millstream_server.search.results.hits import values_of
 from millstream_server.search.traces import tree as limits

@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.settings import single_sign_on_config
+from millstream_server.node.config.settings import single_sign_on_config
 from millstream_server.security.authentication.jwt.keys import parse_jwks
 from millstream_server.security.single_sign_on.id_tokens import nonce_of, verified_claims
 from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of

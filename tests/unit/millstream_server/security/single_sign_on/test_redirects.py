@@ -7,7 +7,7 @@ import pytest
 from millstream_metadata.image import NamedListener
 from millstream_protocol.errors import ServiceError
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.settings import single_sign_on_config
+from millstream_server.node.config.settings import single_sign_on_config
 from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from millstream_server.security.single_sign_on.redirects import check_redirect, default_redirect
 

@@ -1,7 +1,7 @@
 """The short names and the colors of severity levels."""
 
 from millstream_server.cli.commands.logs.rendering.terminal_text import BLUE, GREEN, RED, YELLOW
-from millstream_server.logs.fields.levels import usual_name
+from millstream_server.logs.fields.own_values.levels import usual_name
 
 _SHORT_NAMES = {"WARNING": "WARN", "CRITICAL": "CRIT", "EMERGENCY": "EMERG"}
 _STYLES = {

@@ -27,9 +27,9 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
 )
 from millstream_server.cli.records.decoded_output import identifying_key, problem_label, readable
 from millstream_server.logs.fields.bookkeeping import is_bookkeeping
-from millstream_server.logs.fields.members import NESTED
-from millstream_server.logs.fields.spans import is_received_span
-from millstream_server.logs.fields.streams import without_mark
+from millstream_server.logs.fields.extraction.members import NESTED
+from millstream_server.logs.fields.loki.streams import without_mark
+from millstream_server.logs.fields.traces.spans import is_received_span
 from millstream_server.logs.formats.level_names import RANKS
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.runtime.text.control_characters import visible

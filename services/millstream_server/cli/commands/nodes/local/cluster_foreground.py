@@ -37,7 +37,7 @@ def run_cluster(
     which happens by itself only with ``restarts``. Raises CommandError if the cluster does not
     start.
     """
-    from millstream_server.node.data_folder import DataFolderError
+    from millstream_server.node.files.data_folder import DataFolderError
 
     addresses = cluster.bootstrap_servers, str(cluster.plan.folder), cluster.kafka_bootstrap
     announcement = StartAnnouncement(

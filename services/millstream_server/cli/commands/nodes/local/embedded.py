@@ -6,10 +6,10 @@ from millstream_server.cli.commands.nodes.local.announcement import (
 )
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.local_cluster.formatting import format_data_folder
-from millstream_server.node.config_sources import LoadedConfig
-from millstream_server.node.data_folder import DataFolderError
-from millstream_server.node.format import AlreadyFormattedError
-from millstream_server.node.voters_file import VotersFile
+from millstream_server.node.config.sources import LoadedConfig
+from millstream_server.node.files.data_folder import DataFolderError
+from millstream_server.node.files.voters_file import VotersFile
+from millstream_server.node.formatting.format import AlreadyFormattedError
 from millstream_server.runtime.system.production import SystemFiles
 
 

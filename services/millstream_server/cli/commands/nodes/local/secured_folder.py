@@ -13,7 +13,7 @@ from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.server_extra import require_cryptography
 
 if TYPE_CHECKING:
-    from millstream_server.node.config_sources import LoadedConfig
+    from millstream_server.node.config.sources import LoadedConfig
 
 _LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 # Every start issues new certificates from the same CA.

@@ -19,31 +19,31 @@ from millstream_server.logs.columns.lists import (
 )
 from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.columns.text_column import TextColumn
-from millstream_server.logs.fields.as_written import PlaceRule
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
 from millstream_server.logs.fields.bulk.members.lookup import may_have_keys
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
-from millstream_server.logs.fields.bulk.model.table import LineShapes, PlacedValues
-from millstream_server.logs.fields.layer_levels import (
+from millstream_server.logs.fields.bulk.model.table import LineShapes, LocatedValues
+from millstream_server.logs.fields.extraction.as_written import LocationRule
+from millstream_server.logs.fields.extraction.layer_levels import (
     CODED_LEVELS,
     DEFAULT_LEVEL_KEYS,
     LEVEL_NAME,
     layer_level,
 )
-from millstream_server.logs.fields.layers import EVENT
-from millstream_server.logs.fields.members import first_keys
-from millstream_server.logs.fields.names import FieldName
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.places import (
+from millstream_server.logs.fields.extraction.locations import (
     ZERO_IDS,
+    FieldLocation,
     LayerTraits,
     LineShape,
     Occurrence,
-    Place,
     Position,
     Source,
     traits_of,
 )
+from millstream_server.logs.fields.extraction.members import first_keys
+from millstream_server.logs.fields.extraction.names import FieldName
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.parsing.layers import EVENT
 
 _LEVEL_NAMES = {name: set(first_keys(name)) for name in (*LEVEL_NAME.names, *CODED_LEVELS)}
 
@@ -64,7 +64,7 @@ def shapes_of(depths: Sequence[Sequence[LayerGroup]], starts_with_pair: Booleans
     return LineShapes(codes, distinct)
 
 
-def in_layers(field: FieldName, depths: Sequence[Sequence[LayerGroup]]) -> Iterator[PlacedValues]:
+def in_layers(field: FieldName, depths: Sequence[Sequence[LayerGroup]]) -> Iterator[LocatedValues]:
     """Yield the occurrences in the layers at each depth."""
     for depth, groups in enumerate(depths):
         for group in groups:
@@ -72,21 +72,21 @@ def in_layers(field: FieldName, depths: Sequence[Sequence[LayerGroup]]) -> Itera
                 continue
             for alias, name in enumerate(field.names):
                 for path, position, owners, values in group.columns_named(name):
-                    place = Place(Source.LAYER, depth, alias, path, position)
-                    yield from classified(field, place, group.rows[owners], values)
+                    location = FieldLocation(Source.LAYER, depth, alias, path, position)
+                    yield from classified(field, location, group.rows[owners], values)
 
 
-def in_pairs(field: FieldName, pairs: TextPairs) -> Iterator[PlacedValues]:
+def in_pairs(field: FieldName, pairs: TextPairs) -> Iterator[LocatedValues]:
     """Yield the occurrences among the pairs of the lines."""
     if not pairs.may_have_keys(field.keys):
         return
     for alias, name in enumerate(field.names):
         for source, (path, position, owners, values) in pairs.columns_named(name):
-            place = Place(source, 0, alias, path, position)
-            yield from classified(field, place, pairs.rows[owners], values)
+            location = FieldLocation(source, 0, alias, path, position)
+            yield from classified(field, location, pairs.rows[owners], values)
 
 
-def in_headers(field: FieldName, headers: HeaderSets) -> Iterator[PlacedValues]:
+def in_headers(field: FieldName, headers: HeaderSets) -> Iterator[LocatedValues]:
     """Yield the occurrences in the headers. Each distinct set of headers is decoded once."""
     if field.header_names.keys().isdisjoint(headers.distinct.names[1]):
         return
@@ -105,22 +105,22 @@ def in_headers(field: FieldName, headers: HeaderSets) -> Iterator[PlacedValues]:
                 rows = (has_text & is_own).take(headers.codes).nonzero()[0]
                 own = CodedValues.of_texts(codes.take(headers.codes.take(rows)), texts)
                 yield from classified(
-                    field, Place(Source.HEADER, 0, alias, (), position), rows, own
+                    field, FieldLocation(Source.HEADER, 0, alias, (), position), rows, own
                 )
         seen[alias] |= has_text
 
 
-def in_keys(keys: pa.Array) -> PlacedValues:
+def in_keys(keys: pa.Array) -> LocatedValues:
     """Return the occurrences of ``key`` in the records' keys, a binary array with nulls."""
     has_key = flags_of(keys.is_valid())
     texts = TextColumn.decoded(keys).only(has_key).texts()
     rows = np.flatnonzero(has_key)
-    return PlacedValues.of_texts(Place(Source.KEY), rows, objects_of(texts, len(texts)))
+    return LocatedValues.of_texts(FieldLocation(Source.KEY), rows, objects_of(texts, len(texts)))
 
 
 def layer_levels(
     depth: int, group: LayerGroup, line_at: Callable[[int], ParsedLine]
-) -> Iterator[PlacedValues]:
+) -> Iterator[LocatedValues]:
     """Yield the levels that some layers state. Of the layers with equal ``level_keys``, only one
     is read."""
     keys = [] if group.format is EVENT else list(level_keys(group))
@@ -133,9 +133,9 @@ def layer_levels(
     for code, (rank, text, is_implied) in enumerate(distinct):
         if rank is not None:
             rows = group.rows[codes == code]
-            place = Place(Source.LAYER_LEVEL, depth, rank=rank, is_implied=is_implied)
+            location = FieldLocation(Source.LAYER_LEVEL, depth, rank=rank, is_implied=is_implied)
             value = CodedValues.of(objects_of([text], 1))
-            yield PlacedValues(place, rows, value[np.zeros(len(rows), np.intp)])
+            yield LocatedValues(location, rows, value[np.zeros(len(rows), np.intp)])
 
 
 def level_keys(group: LayerGroup) -> Iterator[Integers]:
@@ -154,50 +154,54 @@ def level_keys(group: LayerGroup) -> Iterator[Integers]:
 
 
 def kept_in(
-    is_ruled: Booleans, rule: PlaceRule, name: str, placed: Iterable[PlacedValues]
-) -> Iterator[PlacedValues]:
+    is_ruled: Booleans, rule: LocationRule, name: str, located: Iterable[LocatedValues]
+) -> Iterator[LocatedValues]:
     """Yield the occurrences that remain if a rule applies to some lines, as in ``kept_by``."""
-    for part in placed:
-        kept = rule(name, part.place)
-        if kept == part.place:
+    for part in located:
+        kept = rule(name, part.location)
+        if kept == part.location:
             yield part
             continue
         is_own = is_ruled[part.rows]
         yield part.only(~is_own)
         if kept:
-            yield part.only(is_own)._replace(place=kept)
+            yield part.only(is_own)._replace(location=kept)
 
 
-def of_single_lines(found: Iterable[tuple[int, Iterable[Occurrence]]]) -> Iterator[PlacedValues]:
+def of_single_lines(found: Iterable[tuple[int, Iterable[Occurrence]]]) -> Iterator[LocatedValues]:
     """Yield the occurrences that were found in some rows one by one."""
-    by_place = defaultdict(list)
+    by_location = defaultdict(list)
     for row, occurrences in found:
-        for place, value in occurrences:
-            by_place[place].append((row, value))
-    for place, items in by_place.items():
+        for location, value in occurrences:
+            by_location[location].append((row, value))
+    for location, items in by_location.items():
         rows, values = zip(*items, strict=True)
-        yield PlacedValues(place, np.array(rows), CodedValues.of(objects_of(values, len(values))))
+        yield LocatedValues(
+            location, np.array(rows), CodedValues.of(objects_of(values, len(values)))
+        )
 
 
 def classified(
-    field: FieldName, place: Place, rows: Integers, values: CodedValues
-) -> Iterator[PlacedValues]:
-    """Divide some values by their kinds and ranks, which complete their place."""
+    field: FieldName, location: FieldLocation, rows: Integers, values: CodedValues
+) -> Iterator[LocatedValues]:
+    """Divide some values by their kinds and ranks, which complete their location."""
     lacks_zero_id = field.name in ZERO_IDS and ZERO_IDS[field.name] not in values.items.tolist()
     if field.classifies_texts and not lacks_zero_id:
         codes = _codes_of(values)
     elif values.types.isdisjoint((dict, type(None))):
-        yield PlacedValues(place, rows, values)
+        yield LocatedValues(location, rows, values)
         return
     else:
         codes, _ = values.numbered(lambda items: map(type, items))
     codes, examples = group_rows(len(rows), [codes])
-    classes = map(field.classify, repeat(place.alias), values[examples].objects().tolist())
+    classes = map(field.classify, repeat(location.alias), values[examples].objects().tolist())
     class_codes, distinct = numbered(classes, len(examples))
     codes = class_codes[codes]
     for code, (kind, rank) in enumerate(distinct):
         own = (codes == code).nonzero()[0]
-        yield PlacedValues(place._replace(kind=kind, rank=rank), rows[own], values[own].compacted())
+        yield LocatedValues(
+            location._replace(kind=kind, rank=rank), rows[own], values[own].compacted()
+        )
 
 
 def _codes_of(values: CodedValues) -> Integers:

@@ -39,9 +39,9 @@ from millstream_server.logs.fields.bulk.members.json_decoding import (
 )
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
-from millstream_server.logs.fields.json_object import parse_object, repaired_object
-from millstream_server.logs.fields.layers import EVENT, LAYERS_MAX, LOGFMT, TIMED_TEXT
-from millstream_server.logs.parsers.matching.own_texts import is_carrier
+from millstream_server.logs.fields.parsing.json_object import parse_object, repaired_object
+from millstream_server.logs.fields.parsing.layers import EVENT, LAYERS_MAX, LOGFMT, TIMED_TEXT
+from millstream_server.logs.parsers.matching.own_texts import is_enclosing
 
 _OBJECT_START = CharacterClass(r"[\s{]")
 
@@ -91,17 +91,17 @@ class LayerChains:
         rows = self._deferred_rows[self.parser_depths[self._deferred_rows] < 0]
         self.outermost += self._recognized(rows, Texts(self.texts[rows].tolist()))
 
-    def carriers_within(
+    def enclosing_within(
         self, outer: Sequence[LayerGroup], outer_texts: Objects
     ) -> tuple[list[LayerGroup], Objects]:
         """Return the wrappers and objects within some layers, and the inner text of each row."""
         rows, own = self._inner_texts(outer, outer_texts)
         texts: Objects = np.full(self._row_count, "", object)
         texts[rows] = own.objects
-        indexes = _possible_carriers(own)
+        indexes = _possibly_enclosing(own)
         found = self._recognized(rows[indexes], own.take(indexes))
         held = map(_HeldWrappers(outer, self._row_count).among, found)
-        return [group for group in held if is_carrier(group.format) and len(group.rows)], texts
+        return [group for group in held if is_enclosing(group.format) and len(group.rows)], texts
 
     def is_written(self, group: LayerGroup) -> bool:
         """True if the fields of some layers are just the members of their ``written`` objects."""
@@ -164,10 +164,10 @@ class LayerChains:
             texts = _visible_values(values[rows])
             self.texts[rows] = texts.objects
             if lines.parsers:
-                carriers = _possible_carriers(texts)
-                self._deferred_rows = np.delete(rows, carriers)
-                rows = rows[carriers]
-                texts = texts.take(carriers)
+                enclosing = _possibly_enclosing(texts)
+                self._deferred_rows = np.delete(rows, enclosing)
+                rows = rows[enclosing]
+                texts = texts.take(enclosing)
             groups += self._recognized(rows, texts)
         return groups
 
@@ -316,7 +316,7 @@ def _possible_objects(texts: Texts) -> Integers:
     return candidates[booleans_of(map(str.startswith, unindented, repeat("{")))]
 
 
-def _possible_carriers(texts: Texts) -> Integers:
+def _possibly_enclosing(texts: Texts) -> Integers:
     """Return the indexes of the texts that begin like a wrapper or an object."""
     if not len(texts):
         return np.zeros(0, np.intp)

@@ -14,7 +14,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.members.flat import MISSING, Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.bulk.members.lookup import MemberColumn, columns_named
-from millstream_server.logs.fields.layers import Layer, is_object
+from millstream_server.logs.fields.parsing.layers import Layer, is_object
 from millstream_server.logs.formats.rows import Format
 
 

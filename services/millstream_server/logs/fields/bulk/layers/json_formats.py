@@ -16,8 +16,8 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.fields.bulk.members.flat import MISSING, Members
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.json_access import access_formats, implied_fields
-from millstream_server.logs.fields.layers import (
+from millstream_server.logs.fields.parsing.json_access import access_formats, implied_fields
+from millstream_server.logs.fields.parsing.layers import (
     JSON,
     KEYED_ROWS,
     MESSAGE_KEYS,

@@ -13,8 +13,8 @@ from millstream_server.logs.fields.bulk.layers.groups import LayerGroup, groups_
 from millstream_server.logs.fields.bulk.layers.json_formats import with_messages
 from millstream_server.logs.fields.bulk.members.flat import MemberTexts, TextMembers
 from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames, PairTokens
-from millstream_server.logs.fields.layers import LOGFMT, logfmt_layer
-from millstream_server.logs.fields.pairs import WHOLE_LOGFMT, unescaped
+from millstream_server.logs.fields.parsing.layers import LOGFMT, logfmt_layer
+from millstream_server.logs.fields.parsing.pairs import WHOLE_LOGFMT, unescaped
 
 _NAME = CharacterClass(r"[\w.-]").regex
 _BARE = CharacterClass(r'[^\s"]').regex

@@ -7,7 +7,7 @@ import numpy as np
 
 from millstream_server.logs.columns.lists import booleans_of
 from millstream_server.logs.fields.bulk.layers.groups import LayerGroup
-from millstream_server.logs.fields.priorities import (
+from millstream_server.logs.fields.parsing.priorities import (
     BRACKETED_STARTS,
     FIRST_WORD_FORMAT,
     OVERRULING_RANKS,

@@ -35,8 +35,8 @@ from millstream_server.logs.fields.bulk.layers.relaxed_patterns import (
 )
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING, MemberTexts, TextMembers
-from millstream_server.logs.fields.keys import MESSAGE
-from millstream_server.logs.fields.layers import (
+from millstream_server.logs.fields.parsing.keys import MESSAGE
+from millstream_server.logs.fields.parsing.layers import (
     ABSENT_VALUES,
     PARSED_GROUPS,
     CompiledFormat,
@@ -105,7 +105,7 @@ def _matching_formats(texts: Texts, is_remaining: Booleans) -> Iterator[int]:
 @cache
 def _tuned(pattern: re.Pattern[str]) -> re.Pattern[str]:
     """Return a faster pattern with the same matches. The table itself keeps its spelling, because
-    sealed files record it, and a change would make their lines suspects."""
+    sealed files record it, and a change would make their lines doubtful."""
     if QUOTED not in pattern.pattern:
         return pattern
     return re.compile(pattern.pattern.replace(QUOTED, _TUNED_QUOTED), pattern.flags)

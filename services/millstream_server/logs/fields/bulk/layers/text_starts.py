@@ -14,7 +14,7 @@ import re2  # type: ignore[import-untyped]
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.texts import Texts
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
-from millstream_server.logs.fields.layers import compiled_formats
+from millstream_server.logs.fields.parsing.layers import compiled_formats
 
 _MEMORY_BYTES = 16 << 20
 

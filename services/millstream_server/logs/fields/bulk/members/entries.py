@@ -8,7 +8,7 @@ import numpy as np
 
 from millstream_server.logs.columns.lists import Objects, lengths_of, numbered, objects_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.members import Fields
+from millstream_server.logs.fields.extraction.members import Fields
 
 
 class ObjectEntries(NamedTuple):

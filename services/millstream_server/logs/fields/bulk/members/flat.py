@@ -10,7 +10,7 @@ import msgspec
 from millstream_server.logs.columns.coded_values import CodedValues
 from millstream_server.logs.columns.lists import objects_of
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.json_object import RepeatedValues
+from millstream_server.logs.fields.parsing.json_object import RepeatedValues
 
 #: The value of a member that a layer lacks.
 MISSING = msgspec.UNSET

@@ -18,12 +18,12 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.json_object import (
+from millstream_server.logs.fields.extraction.members import Fields
+from millstream_server.logs.fields.parsing.json_object import (
     COLON_OR_ESCAPE,
     JsonNumber,
     encode_colons,
 )
-from millstream_server.logs.fields.members import Fields
 
 # Lines are checked just after their decoding, while the objects are in the processor's cache.
 _SLICE_LINES = 256

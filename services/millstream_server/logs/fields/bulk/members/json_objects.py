@@ -8,8 +8,8 @@ import numpy as np
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import booleans_of, objects_of
 from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
-from millstream_server.logs.fields.json_object import RepeatedValues
-from millstream_server.logs.fields.members import Fields
+from millstream_server.logs.fields.extraction.members import Fields
+from millstream_server.logs.fields.parsing.json_object import RepeatedValues
 
 _NO_FIELDS: Fields = {}
 

@@ -16,7 +16,7 @@ from millstream_server.logs.columns.buffers import strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
-from millstream_server.logs.fields.streams import NAMES_LENGTH_MAX, SHORT_LENGTH_MAX, sanitized
+from millstream_server.logs.fields.loki.streams import NAMES_LENGTH_MAX, SHORT_LENGTH_MAX, sanitized
 
 
 class LabelMember(NamedTuple):

@@ -11,8 +11,8 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.members.flat import Members, MemberTexts, TextMembers
 from millstream_server.logs.fields.bulk.members.json_objects import JsonObjects
 from millstream_server.logs.fields.bulk.members.tree import MemberTree, MemberValues
-from millstream_server.logs.fields.members import NESTED, ROOT_KEYS, Path, first_keys
-from millstream_server.logs.fields.places import Position
+from millstream_server.logs.fields.extraction.locations import Position
+from millstream_server.logs.fields.extraction.members import NESTED, ROOT_KEYS, Path, first_keys
 
 
 class MemberColumn(NamedTuple):

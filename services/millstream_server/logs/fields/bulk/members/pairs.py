@@ -32,7 +32,8 @@ from millstream_server.logs.fields.bulk.members.lookup import (
     text_columns,
 )
 from millstream_server.logs.fields.bulk.members.pair_tokens import PairNames, PairTokens
-from millstream_server.logs.fields.pairs import (
+from millstream_server.logs.fields.extraction.locations import PAIR_SOURCES, Source
+from millstream_server.logs.fields.parsing.pairs import (
     OPENING_BRACKETS,
     PAIR_SEPARATOR,
     PUNCTUATION_MAX,
@@ -40,7 +41,6 @@ from millstream_server.logs.fields.pairs import (
     parse_pairs,
     trimmed,
 )
-from millstream_server.logs.fields.places import PAIR_SOURCES, Source
 from millstream_server.logs.formats.text import PUNCTUATION
 
 _SEPARATOR = CharacterClass(PAIR_SEPARATOR)

@@ -16,9 +16,9 @@ from millstream_server.logs.columns.lists import Objects, identical_to, objects_
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.bulk.members.entries import ObjectEntries
 from millstream_server.logs.fields.bulk.members.flat import MISSING
-from millstream_server.logs.fields.json_object import RepeatedValues
-from millstream_server.logs.fields.members import Fields, members_named
-from millstream_server.logs.fields.places import Position
+from millstream_server.logs.fields.extraction.locations import Position
+from millstream_server.logs.fields.extraction.members import Fields, members_named
+from millstream_server.logs.fields.parsing.json_object import RepeatedValues
 
 _LISTS = frozenset((list, RepeatedValues))
 _CONTAINERS = _LISTS | {dict}

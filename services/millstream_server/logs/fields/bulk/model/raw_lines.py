@@ -9,7 +9,7 @@ from millstream_server.logs.columns.buffers import binary_array, strings_of, tak
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 

@@ -2,12 +2,12 @@
 
 For ``status`` in the lines ``{"status":503,"msg":"not status=200"}`` and ``ok status=200``::
 
-    row   place   value   role
+    row   location   value   role
     0     layer   503     own
     0     pair    200     mention
     1     pair    200     own
 
-Lines with the same shape and the same places have the same roles. The table calls ``precedence``
+Lines with the same shape and the same locations have the same roles. The table calls ``precedence``
 once for each such *pattern*, and has no rule of its own.
 """
 
@@ -38,37 +38,43 @@ from millstream_server.logs.columns.lists import (
 from millstream_server.logs.columns.table import Cells, Integers, group_rows, occurrence_numbers
 from millstream_server.logs.columns.text_column import accepted_texts
 from millstream_server.logs.columns.text_tests import TextTest
-from millstream_server.logs.fields.cells import cell_of, counted_cell
-from millstream_server.logs.fields.counted_texts import counted_text
-from millstream_server.logs.fields.json_object import JsonNumber
-from millstream_server.logs.fields.members import as_text
-from millstream_server.logs.fields.places import Kind, LineShape, Place, Position, Role
-from millstream_server.logs.fields.precedence import Roles, roles_of
-from millstream_server.logs.fields.values import LineValues, is_present, is_seen
+from millstream_server.logs.fields.extraction.locations import (
+    FieldLocation,
+    Kind,
+    LineShape,
+    Position,
+    Role,
+)
+from millstream_server.logs.fields.extraction.members import as_text
+from millstream_server.logs.fields.own_values.cells import cell_of, counted_cell
+from millstream_server.logs.fields.own_values.counted_texts import counted_text
+from millstream_server.logs.fields.own_values.precedence import Roles, roles_of
+from millstream_server.logs.fields.own_values.values import LineValues, is_present, is_seen
+from millstream_server.logs.fields.parsing.json_object import JsonNumber
 
-# The places of a line are a set of bits, of which each integer holds this many.
+# The locations of a line are a set of bits, of which each integer holds this many.
 _BITS = 60
 # Lines with more occurrences are rarely equal, so they are not compared. The value is arbitrary.
 _COMPARED_VALUES_MAX = 8
 _NO_ROWS = np.zeros(0, np.intp)
 
 
-class PlacedValues(NamedTuple):
-    """The values that some lines have at one place."""
+class LocatedValues(NamedTuple):
+    """The values that some lines have at one location."""
 
-    place: Place
+    location: FieldLocation
     #: A row may repeat.
     rows: Integers
     values: CodedValues
 
     @classmethod
-    def of_texts(cls, place: Place, rows: Integers, texts: Objects) -> "PlacedValues":
+    def of_texts(cls, location: FieldLocation, rows: Integers, texts: Objects) -> "LocatedValues":
         """Return one text for each of some rows."""
-        return cls(place, rows, CodedValues.of(texts, ONLY_TEXTS))
+        return cls(location, rows, CodedValues.of(texts, ONLY_TEXTS))
 
-    def only(self, is_kept: Booleans) -> "PlacedValues":
+    def only(self, is_kept: Booleans) -> "LocatedValues":
         """Return some of the values."""
-        return PlacedValues(self.place, self.rows[is_kept], self.values[is_kept])
+        return LocatedValues(self.location, self.rows[is_kept], self.values[is_kept])
 
 
 class LineShapes(NamedTuple):
@@ -83,59 +89,62 @@ class FieldOccurrences:
     """Each public array has an element for each occurrence."""
 
     def __init__(
-        self, name: str, shapes: LineShapes, placed: Iterable[PlacedValues], is_unread: Booleans
+        self, name: str, shapes: LineShapes, located: Iterable[LocatedValues], is_unread: Booleans
     ) -> None:
         #: The lines about which the table says nothing, because they are huge or too deep.
         self.is_unread = is_unread
-        parts = [part for part in placed if len(part.rows)]
+        parts = [part for part in located if len(part.rows)]
         self.rows: Integers = np.concatenate([_NO_ROWS, *(part.rows for part in parts)])
         #: The values as JSON has them.
         self.coded = CodedValues.concatenated([part.values for part in parts])
-        self.places = list(dict.fromkeys([part.place for part in parts]))
-        # Occurrences at the same place in lines of the same pattern form a *case*. With only one
-        # place, the shape determines it.
+        self.locations = list(dict.fromkeys([part.location for part in parts]))
+        # Occurrences at the same location in lines of the same pattern form a *case*. With only one
+        # location, the shape determines it.
         self._case_codes = shapes.codes.take(self.rows)
-        if len(self.places) > 1:
+        if len(self.locations) > 1:
             self._case_codes, cases = self._cases_in(name, shapes, parts)
         else:
-            places = frozenset(self.places)
+            locations = frozenset(self.locations)
             cases = {
-                code: (self.places[0], roles_of(name, shapes.distinct[code], places))
+                code: (self.locations[0], roles_of(name, shapes.distinct[code], locations))
                 for code in np.bincount(self._case_codes).nonzero()[0].tolist()
             }
         self._cases = cases
-        self._codes_by_role: dict[tuple[Place, Role | None], list[int]] = defaultdict(list)
-        for code, (place, roles) in cases.items():
-            self._codes_by_role[place, roles.get(place)].append(code)
+        self._codes_by_role: dict[tuple[FieldLocation, Role | None], list[int]] = defaultdict(list)
+        for code, (location, roles) in cases.items():
+            self._codes_by_role[location, roles.get(location)].append(code)
 
     def _cases_in(
-        self, name: str, shapes: LineShapes, parts: Sequence[PlacedValues]
-    ) -> tuple[Integers, dict[int, tuple[Place, Roles]]]:
-        """Return the case of each occurrence, and the place and the line's roles in each case."""
-        part_places, _ = numbered([part.place for part in parts], len(parts))
-        place_codes = part_places.repeat([len(part.rows) for part in parts])
-        bits = np.zeros((1 + len(self.places) // _BITS, len(self.is_unread)), np.int64)
-        for part, code in zip(parts, part_places.tolist(), strict=True):
+        self, name: str, shapes: LineShapes, parts: Sequence[LocatedValues]
+    ) -> tuple[Integers, dict[int, tuple[FieldLocation, Roles]]]:
+        """Return the case of each occurrence, and the location and the line's roles in each
+        case."""
+        part_locations, _ = numbered([part.location for part in parts], len(parts))
+        location_codes = part_locations.repeat([len(part.rows) for part in parts])
+        bits = np.zeros((1 + len(self.locations) // _BITS, len(self.is_unread)), np.int64)
+        for part, code in zip(parts, part_locations.tolist(), strict=True):
             bits[code // _BITS][part.rows] |= 1 << code % _BITS
         shape_codes = shapes.codes.take(self.rows)
         patterns, _ = group_rows(len(self.rows), [shape_codes, *bits.take(self.rows, axis=1)])
-        codes, firsts = group_rows(len(self.rows), [patterns, place_codes])
+        codes, firsts = group_rows(len(self.rows), [patterns, location_codes])
         keys = list(zip(patterns[firsts].tolist(), shape_codes[firsts].tolist(), strict=True))
-        places = [self.places[code] for code in place_codes[firsts].tolist()]
+        locations = [self.locations[code] for code in location_codes[firsts].tolist()]
         by_pattern = defaultdict(list)
-        for key, place in zip(keys, places, strict=True):
-            by_pattern[key].append(place)
+        for key, location in zip(keys, locations, strict=True):
+            by_pattern[key].append(location)
         roles = {
             (pattern, shape): roles_of(name, shapes.distinct[shape], frozenset(own))
             for (pattern, shape), own in by_pattern.items()
         }
-        return codes, {code: (place, roles[keys[code]]) for code, place in enumerate(places)}
+        return codes, {
+            code: (location, roles[keys[code]]) for code, location in enumerate(locations)
+        }
 
-    def where(self, accepts: Callable[[Place, Role | None], bool]) -> Booleans:
-        """Return the occurrences with an accepted place and role. An ignored one has no role."""
+    def where(self, accepts: Callable[[FieldLocation, Role | None], bool]) -> Booleans:
+        """Return the occurrences with an accepted location and role. An ignored one has no role."""
         accepted = []
-        for (place, role), codes in self._codes_by_role.items():
-            if accepts(place, role):
+        for (location, role), codes in self._codes_by_role.items():
+            if accepts(location, role):
                 accepted += codes
         if len(accepted) in (0, len(self._cases)):
             is_accepted = np.empty(len(self.rows), bool)
@@ -154,13 +163,13 @@ class FieldOccurrences:
     def exists(self, *, with_mentions: bool) -> Booleans:
         """Return ``LineValues.exists`` for each line."""
         is_found = self._seen(with_mentions=with_mentions)
-        is_level = self.where(lambda place, role: role is Role.OWN and place.rank is not None)
+        is_level = self.where(lambda location, role: role is Role.OWN and location.rank is not None)
         is_found |= self._seen(with_mentions=True) & self.rows_with(is_level)[self.rows]
-        return self.rows_with(is_found & self.where(lambda place, _: is_present(place)))
+        return self.rows_with(is_found & self.where(lambda location, _: is_present(location)))
 
     def accepted_by(self, test: TextTest, *, with_mentions: bool) -> Booleans:
         """Return the lines in which a test accepts any of ``LineValues.texts``."""
-        has_text = self.where(lambda place, _: place.kind is not Kind.OBJECT)
+        has_text = self.where(lambda location, _: location.kind is not Kind.OBJECT)
         chosen = np.flatnonzero(has_text & self._seen(with_mentions=with_mentions))
         codes, texts = self.texts_at(chosen)
         is_accepted = accepted_texts(test, texts).copy()
@@ -205,19 +214,21 @@ class FieldOccurrences:
 
     def values_of(self, rows: Integers) -> list[LineValues]:
         """Return the values of some distinct lines."""
-        found: dict[int, list[tuple[Place, object]]] = {row: [] for row in rows.tolist()}
+        found: dict[int, list[tuple[FieldLocation, object]]] = {row: [] for row in rows.tolist()}
         is_wanted = np.zeros(len(self.is_unread), bool)
         is_wanted[rows] = True
         chosen = np.flatnonzero(is_wanted[self.rows])
         roles: dict[int, Roles] = {}
         columns = (self.rows[chosen], self._case_codes[chosen], self.coded[chosen].objects())
         for row, code, value in zip(*(each.tolist() for each in columns), strict=True):
-            place, roles[row] = self._cases[code]
-            found[row].append((place, value))
+            location, roles[row] = self._cases[code]
+            found[row].append((location, value))
         return [LineValues(occurrences, roles.get(row, {})) for row, occurrences in found.items()]
 
     def _seen(self, *, with_mentions: bool) -> Booleans:
-        return self.where(lambda place, role: is_seen(place, role, with_mentions=with_mentions))
+        return self.where(
+            lambda location, role: is_seen(location, role, with_mentions=with_mentions)
+        )
 
     def _reduced(
         self,
@@ -270,9 +281,9 @@ def _counted_texts(values: list[Any]) -> list[str]:
     return ["" if type(value) is dict else counted_text(value) for value in values]
 
 
-def _is_plain(place: Place, role: Role | None) -> bool:
-    is_single = place.position is not Position.ELEMENT
-    return is_single and place.kind is Kind.SCALAR and place.rank is None
+def _is_plain(location: FieldLocation, role: Role | None) -> bool:
+    is_single = location.position is not Position.ELEMENT
+    return is_single and location.kind is Kind.SCALAR and location.rank is None
 
 
 def _fitting(texts: Sequence[str]) -> Booleans:

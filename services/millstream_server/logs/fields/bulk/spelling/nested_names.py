@@ -16,7 +16,7 @@ no-break space, stays open.
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.text_tests import escaped
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.line_field import LineField
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.table import JSON_FORMATS
 
 # A format puts objects under these names, which the line does not spell.

@@ -23,7 +23,7 @@ from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.columns.text_tests import escaped
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.text import COLOUR
 

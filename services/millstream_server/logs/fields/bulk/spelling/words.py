@@ -20,7 +20,7 @@ from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.columns.text_tests import escaped
 from millstream_server.logs.fields.bulk.members.json_decoding import decode_objects
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.keys import BYTES_KEY
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.fields.spelling.words import (
     WORD_CHARACTERS,
     SoughtWords,

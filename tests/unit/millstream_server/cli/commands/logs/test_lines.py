@@ -14,7 +14,7 @@ from millstream_server.cli.commands.logs.rendering.json_lines import hit_object,
 from millstream_server.cli.commands.logs.rendering.lines import LineLayout
 from millstream_server.cli.commands.logs.rendering.notes import syntax_error
 from millstream_server.cli.commands.logs.rendering.terminal_text import MATCH, painted, width_of
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
 
 NOON_MS = 1_769_857_200_000  # 2026-01-31 12:00 CET
 HOUR_MS = 3_600_000

@@ -7,8 +7,8 @@ import pytest
 
 from millstream_server.cli.invocation.properties import read_properties_file
 from millstream_server.cli.main import main
-from millstream_server.node import settings
-from millstream_server.node.config_sources import load_config
+from millstream_server.node.config import settings
+from millstream_server.node.config.sources import load_config
 from millstream_server.runtime.network.tls import NodeTls
 
 

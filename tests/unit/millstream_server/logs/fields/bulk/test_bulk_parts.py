@@ -14,11 +14,11 @@ from millstream_server.logs.fields.bulk.layers.text_formats import text_groups
 from millstream_server.logs.fields.bulk.layers.text_starts import TextStarts
 from millstream_server.logs.fields.bulk.members.flat import MISSING
 from millstream_server.logs.fields.bulk.members.pairs import TextPairs
-from millstream_server.logs.fields.layers import compiled_formats, text_layer
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.pairs import parse_pairs
-from millstream_server.logs.fields.places import PAIR_SOURCES
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.extraction.locations import PAIR_SOURCES
+from millstream_server.logs.fields.loki.streams import PushedStream
+from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.layers import compiled_formats, text_layer
+from millstream_server.logs.fields.parsing.pairs import parse_pairs
 from millstream_server.logs.formats.table import TEXT_FORMATS
 from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, check_extraction
 
@@ -33,9 +33,9 @@ def check_pairs(texts, name):
     """A cell would hide the source of each value."""
     field = LineField(name)
     found = [[] for _ in texts]
-    for place, rows, values in in_pairs(field, TextPairs(np.arange(len(texts)), texts)):
+    for location, rows, values in in_pairs(field, TextPairs(np.arange(len(texts)), texts)):
         for row, value in zip(rows, values.objects(), strict=True):
-            found[row].append((place, value))
+            found[row].append((location, value))
     for text, occurrences in zip(texts, found, strict=True):
         parts = zip(PAIR_SOURCES, parse_pairs(text), strict=True)
         expected = [each for source, part in parts for each in field.occurrences_in(part, source)]

@@ -15,9 +15,9 @@ from millstream_server.logs.fields.bulk.layers import text_formats
 from millstream_server.logs.fields.bulk.model import table
 from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.origins import RowOrigins
-from millstream_server.logs.fields.fine_time import nanos_of
-from millstream_server.logs.fields.precedence import roles_of
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.loki.streams import PushedStream
+from millstream_server.logs.fields.own_values.precedence import roles_of
+from millstream_server.logs.fields.times.fine_time import nanos_of
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.logs.parsers.bulk.rule_groups import rule_groups
 from millstream_server.logs.parsers.matching.compiled_rule import compiled_rule

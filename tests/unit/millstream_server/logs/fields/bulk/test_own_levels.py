@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from millstream_server.logs.fields.bulk import own_levels
-from millstream_server.logs.fields.cells import counted_cell
-from millstream_server.logs.fields.levels import LEVEL
+from millstream_server.logs.fields.own_values.cells import counted_cell
+from millstream_server.logs.fields.own_values.levels import LEVEL
 from tests.fakes.odd_lines import Records, odd_lines
 from tests.fakes.parsed_lines import ParsedRecords, lines_for_parsers, random_parsers
 

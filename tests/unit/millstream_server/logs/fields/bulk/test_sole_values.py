@@ -11,7 +11,7 @@ from millstream_server.logs.fields.bulk.listed_values import listed_values
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.names import LineNames
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.value_groups import group_texts
+from millstream_server.logs.fields.own_values.value_groups import group_texts
 from tests.fakes.odd_lines import odd_lines
 
 VALUES = ["1", "2.50", "true", "", "a", "a.", "(a)", "a)", "é", "用户", "户用", "'a b'", '"a b"']

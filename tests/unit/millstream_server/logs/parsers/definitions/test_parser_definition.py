@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from millstream.v1 import parser_service_pb2 as pb
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.parsers.definitions.definition import rule_of
 from millstream_server.logs.parsers.definitions.notations import FormatError
 from millstream_server.logs.parsers.definitions.times import rule_time_ns

@@ -8,8 +8,8 @@ import pytest
 
 from millstream.v1.search_service_pb2 import SearchResponse
 from millstream_server.logs.fields.bulk import parsed_lines
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ONLY_EVENTS
 from millstream_server.search.language.parser import parse_query

@@ -9,8 +9,8 @@ from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.patterns.signatures import example_of, signature_of
 from millstream_server.search.results import portions
 from millstream_server.search.results.patterns import collector

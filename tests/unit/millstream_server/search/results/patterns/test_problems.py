@@ -12,7 +12,7 @@ from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
 from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_server.dashboards.overview import overview
-from millstream_server.logs.fields.ids import TRACE_ID_NAMES
+from millstream_server.logs.fields.traces.ids import TRACE_ID_NAMES
 from millstream_server.sealing.columns import derived_blocks
 from millstream_server.search.list_patterns import read_examples
 from millstream_server.search.results.patterns import collector, links
@@ -23,7 +23,7 @@ from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.sealed_files import rows_in
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
-from tests.unit.millstream_server.logs.fields.test_exceptions import SPELLINGS
+from tests.unit.millstream_server.logs.fields.stack_traces.test_exceptions import SPELLINGS
 from tests.unit.millstream_server.logs.patterns import test_problems as incidents
 from tests.unit.millstream_server.logs.patterns.test_causes import CHAINS, chain_of
 from tests.unit.millstream_server.sealing.columns.test_cell_blocks import GOLDEN, golden

@@ -9,9 +9,9 @@ import pytest
 
 from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.table import Cells, FieldTable
-from millstream_server.logs.fields.line_field import LineField
-from millstream_server.logs.fields.parsed_line import ParsedLine
-from millstream_server.logs.fields.streams import PushedStream
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.loki.streams import PushedStream
+from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.patterns.signatures import signature_of
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query

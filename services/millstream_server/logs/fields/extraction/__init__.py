@@ -1,0 +1,1 @@
+"""Lists the occurrences of a field in one line, and chooses none."""

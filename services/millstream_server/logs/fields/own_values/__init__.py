@@ -1,0 +1,1 @@
+"""Chooses a line's own values among the occurrences of a field."""

@@ -1,0 +1,1 @@
+"""Divides the text of one line into its layers, members and pairs."""

@@ -1,0 +1,1 @@
+"""The exceptions and frames in the stack trace of a line."""

@@ -1,0 +1,1 @@
+"""The IDs and the spans that link lines to traces and requests."""

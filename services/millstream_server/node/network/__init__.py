@@ -1,0 +1,1 @@
+"""The ports that a node serves, and its connections to other nodes."""

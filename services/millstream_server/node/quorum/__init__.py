@@ -1,0 +1,1 @@
+"""The questions that a starting node asks the running voters."""
