@@ -310,14 +310,8 @@ bench/backup: setup ## Measure a restore, and producers during backups, on MinIO
 bench/alerts: setup ## Measure the CPU and loading time of 100 rules, and how soon alerts fire: ONLY SECONDS PARTITIONS
 	@$(BIN)/python -m tools.benchmarks.alerts
 
-bench/otlp: setup ## Compare a broker's CPU time per OTLP line with an earlier version: BASELINE REPEAT SECONDS
-	@$(BIN)/python -m tools.benchmarks.otlp
-
 bench/ship: setup ## Measure how many lines `millstream ship` sends on one processor: RECORDS REPEAT
 	@$(BIN)/python -m tools.benchmarks.ship
-
-bench/console: setup ## Measure the console's size, its load time in a large cluster, and a live tail: PARTITIONS GROUPS RATE SECONDS REPEAT ONLY
-	@$(BIN)/python -m tools.benchmarks.console
 
 bench/security: setup ## Measure the cost of ACLs and quotas, and how well they protect other clients: ONLY RECORDS REPEAT SECONDS
 	@$(BIN)/python -m tools.benchmarks.security
@@ -327,12 +321,6 @@ bench/failover: setup ## Measure failover after the loss of the controller, a br
 
 bench/takeover: setup ## Measure how long groups cannot commit during a coordinator failover: COMMITS SETTLE
 	@$(BIN)/python -m tools.benchmarks.takeover
-
-bench/vanish: setup ## Measure how soon nodes and clients reconnect to a machine that has returned: SECONDS
-	@$(BIN)/python -m tools.benchmarks.vanish
-
-bench/restart: setup ## Measure startup after kill -9 with a small and a large log: MEGABYTES
-	@$(BIN)/python -m tools.benchmarks.restart
 
 bench/retention: setup ## Measure how fast retention frees disk space: SECONDS MEGABYTES
 	@$(BIN)/python -m tools.benchmarks.retention
@@ -348,6 +336,3 @@ bench/partitions: setup ## Measure startup, recovery and idle cost with many par
 
 bench/server: setup ## Measure one small server with everything on, and the console's pages, beside VictoriaLogs: TOPICS RATE HOURS DAYS CORPUS KEEP ONLY SECONDS REPEAT FOLDER VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.server
-
-bench/idle: setup ## Measure CPU and memory of an idle node and an idle cluster: SECONDS
-	@$(BIN)/python -m tools.benchmarks.idle

@@ -80,7 +80,7 @@ class Failover:
     def __init__(self, folder: Path) -> None:
         self.cluster = LocalCluster.create(folder, config={"log.level": "info"})
         plan = self.cluster.plan
-        self._voters, self._brokers = plan.with_role("metadata"), plan.with_role("broker")
+        self._brokers = plan.with_role("broker")
         self._coordinators = plan.with_role("coordinator")
         self.figures: dict[str, list[float]] = defaultdict(list)
 

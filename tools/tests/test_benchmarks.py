@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -20,6 +21,14 @@ from tools.benchmarks.search.lines import BUCKET_MS, RARE_LITERAL, SHORT_WORD, L
 from tools.benchmarks.search.timing import worker_cpu_seconds
 from tools.benchmarks.small.raw_senders import GrpcSender, HttpSender, KafkaSender, send_for
 from tools.benchmarks.transactions.goals import COLUMNS, add_goals, title
+
+
+def test_every_benchmark_is_cited_in_the_docs_or_the_source() -> None:
+    """Cite a benchmark at the figure that it prints or the decision that it guards."""
+    names = set(re.findall(r"^bench/([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    files = [*(ROOT / "docs").rglob("*.md"), *(ROOT / "services/millstream_server").rglob("*.py")]
+    text = "\n".join(path.read_text(encoding="utf-8") for path in files)
+    assert set(re.findall(r"make bench NAME=([a-z-]+)", text)) - {"list"} == names
 
 
 def test_raw_senders_stop_at_a_rejected_request(tmp_path, request) -> None:

@@ -1,7 +1,6 @@
 """Chooses the lines and the stores of the parts that take them from the variables."""
 
 import math
-import shutil
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
@@ -21,6 +20,7 @@ from tools.benchmarks.search.rate import measure_rate
 from tools.benchmarks.search.replicas import measure_replicas
 from tools.benchmarks.search.store import measure_store
 from tools.benchmarks.search.stores import Rivals
+from tools.benchmarks.search.victoria_logs import victoria_logs_binary
 from tools.benchmarks.search.workloads import AgentOptions, AgentWorkload, JsonWorkload, Workload
 
 _FLEET = "fleet"
@@ -44,7 +44,7 @@ class Comparison:
         self._corpus = variables.get("CORPUS") or _FLEET
         self._agents = _agent_options(variables)
         self._revision = variables.get("BASELINE")
-        self._victoria_logs = _program_path(variables, "VICTORIALOGS")
+        self._victoria_logs = victoria_logs_binary(variables)
         self._megabytes = megabytes
         self._folder = folder
         #: Describes the lines in the result, once they are prepared.
@@ -155,13 +155,3 @@ def _choice(variables: Mapping[str, str], name: str, known: Sequence[str]) -> st
     if value not in known:
         raise BenchmarkError(f"{name}: unknown {value}; known: {', '.join(known)}")
     return value
-
-
-def _program_path(variables: Mapping[str, str], name: str) -> str | None:
-    program = variables.get(name)
-    if not program:
-        return None
-    path = shutil.which(program)
-    if path is None:
-        raise BenchmarkError(f"{name}: {program} is not an executable file")
-    return str(Path(path).resolve())

@@ -12,7 +12,7 @@ from millstream_server.cli.commands.nodes.local.sample.traffic import sample_lin
 from millstream_server.logs.ingestion.otlp.signals import LOGS, TRACES, Signal
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.loki_pushes import PROTOBUF
-from tools.benchmarks.otlp import log_export
+from tools.benchmarks.exports import log_export
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.nodes import folder_bytes, running_node, wait_for_sealing
 from tools.benchmarks.search.pushes import Push, PushFile, post_all
@@ -52,7 +52,7 @@ def _log_exports(size: int) -> Iterator[bytes]:
     )
     lines = (line.value for line in chain.from_iterable(days))
     while size > 0:
-        export = log_export(list(islice(lines, EXPORT_RECORDS)), "Protobuf")
+        export = log_export(list(islice(lines, EXPORT_RECORDS)))
         size -= len(export)
         yield export
 

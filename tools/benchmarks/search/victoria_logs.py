@@ -1,8 +1,9 @@
 """Runs VictoriaLogs with its default settings, for comparison."""
 
 import json
+import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from http import HTTPStatus
 from http.client import HTTPConnection
@@ -73,6 +74,18 @@ class VictoriaLogs:
             if response.status != HTTPStatus.OK:
                 raise BenchmarkError(f"VictoriaLogs rejected {path}: {response.read(500)!r}")
             return response.read()
+
+
+def victoria_logs_binary(variables: Mapping[str, str]) -> str | None:
+    """Return the absolute path of the program in VICTORIALOGS, if that variable is set. Raises
+    BenchmarkError if there is no such program."""
+    program = variables.get("VICTORIALOGS")
+    if not program:
+        return None
+    path = shutil.which(program)
+    if path is None:
+        raise BenchmarkError(f"VICTORIALOGS: {program} is not an executable file")
+    return str(Path(path).resolve())
 
 
 @contextmanager

@@ -29,7 +29,6 @@ The run fails after a wrong answer or a failed rule, request or page, but not if
 
 import logging
 import os
-import shutil
 import signal
 import sys
 import tempfile
@@ -44,6 +43,7 @@ from msgspec.structs import asdict
 from tests.cluster.request_cost.versions import BenchmarkError
 from tests.console.browser import chromium_program
 from tools.benchmarks.report import Report
+from tools.benchmarks.search.victoria_logs import victoria_logs_binary
 from tools.benchmarks.server.ageing import prepare_store
 from tools.benchmarks.server.load import Load
 from tools.benchmarks.server.measurements import Measurements
@@ -67,7 +67,7 @@ class _Options(NamedTuple):
 
 
 def _options() -> _Options:
-    """Read the variables. Exits if one is invalid."""
+    """Read the variables. Exits or raises BenchmarkError if one is invalid."""
     traffic = Traffic(
         corpus=os.environ.get("CORPUS") or FLEET,
         topics=os.environ.get("TOPICS") or "service",
@@ -75,13 +75,12 @@ def _options() -> _Options:
         hours=integer("HOURS", 1),
         days=integer("DAYS", 40),
     )
-    peer = _path("VICTORIALOGS")
     options = _Options(
         traffic,
         parts=selection("ONLY", ("searches", "steady", "pages")),
         seconds=integer("SECONDS", 120),
         repeat=integer("REPEAT", 3),
-        peer_binary=str(peer) if peer else None,
+        peer_binary=victoria_logs_binary(os.environ),
         kept=_path("KEEP"),
         screenshots=_path("FOLDER"),
     )
@@ -89,8 +88,6 @@ def _options() -> _Options:
         sys.exit("TOPICS must be one or service")
     if min(traffic.rate, traffic.hours, options.seconds, options.repeat) < 1 or traffic.days < 0:
         sys.exit("RATE, HOURS, SECONDS and REPEAT must be at least 1, and DAYS at least 0")
-    if peer and not shutil.which(peer):
-        sys.exit(f"VICTORIALOGS: {peer} is not a program")
     if "pages" in options.parts and not chromium_program():
         sys.exit("the part pages needs Chromium: install it, or set ONLY=searches,steady")
     return options
@@ -131,7 +128,6 @@ def _measure(options: _Options, folder: Path, report: Report, failures: list[str
 
 def main() -> int:
     """Run the measurements, and print the verdicts and the result line."""
-    options = _options()
     report = Report()
     failures: list[str] = []
     # Otherwise, every Overview would warn that some services have no levels.
@@ -139,6 +135,7 @@ def main() -> int:
     # SIGTERM also stops the servers and removes their data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
+        options = _options()
         with tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder:
             _measure(options, Path(folder), report, failures)
     except BenchmarkError as error:

@@ -10,10 +10,10 @@ from playwright.sync_api import Browser, Error, Page
 
 from tests.cluster.process_status import cpu_seconds
 from tests.console.browser import chromium
-from tools.benchmarks.console.pages import HISTOGRAM, LINES, opened
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.stores import MILLSTREAM
 from tools.benchmarks.search.timing import worker_cpu_seconds
+from tools.benchmarks.server.browser import HISTOGRAM, LINES, opened
 from tools.benchmarks.server.servers import Servers
 from tools.figures import progress
 

@@ -18,7 +18,6 @@ A ratio is the median of this checkout divided by the median of the baseline.
 """
 
 import os
-import shutil
 import signal
 import sys
 import tempfile
@@ -30,6 +29,7 @@ from tests.cluster.request_cost.versions import BenchmarkError, unpack
 from tools.benchmarks.peers.install import NotInstalledError
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.peers.servers.peer import StartError
+from tools.benchmarks.search.victoria_logs import victoria_logs_binary
 from tools.benchmarks.small import calls, connections, cpu, logs, pipe
 from tools.benchmarks.small.comparison import Comparison
 from tools.figures import integer, print_result, progress
@@ -51,16 +51,13 @@ def _compare(folder: Path) -> None:
     if unknown := set(chosen) - set(_PARTS):
         raise BenchmarkError(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(_PARTS)}")
     programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
-    victoria_logs = os.environ.get("VICTORIALOGS", "")
-    if victoria_logs and not shutil.which(victoria_logs):
-        raise BenchmarkError(f"VICTORIALOGS: {victoria_logs} is not an executable file")
     comparison = Comparison(
         repeat=_positive("REPEAT", 5),
         seconds=_positive("SECONDS", 2),
         megabytes=_positive("MEGABYTES", 100),
         functions=integer("FUNCTIONS", 0),
         kafka=programs / "kafka" if integer("KAFKA", 0) and "connections" in chosen else None,
-        victoria_logs=victoria_logs,
+        victoria_logs=victoria_logs_binary(os.environ),
         baseline=unpack(os.environ.get("BASELINE") or _RELEASE, folder),
     )
     if comparison.kafka:

@@ -27,8 +27,8 @@ class Comparison:
     functions: int
     # The folder of Kafka's programs, or None to leave Kafka out.
     kafka: Path | None
-    # The binary of VictoriaLogs, or an empty string to leave it out.
-    victoria_logs: str
+    # The binary of VictoriaLogs, or None to leave it out.
+    victoria_logs: str | None
     # Text that is printed below the table.
     notes: list[str] = field(default_factory=list)
     _figures: dict[str, dict[str, list[float]]] = field(default_factory=dict)

@@ -23,7 +23,7 @@ from tests.cluster.request_cost.versions import (
     create_topic,
     stored_records,
 )
-from tools.benchmarks.otlp import FIRST_TIME_NS, log_export, sample_logs, with_new_times
+from tools.benchmarks.exports import FIRST_TIME_NS, log_export, sample_logs, with_new_times
 from tools.benchmarks.search.pushes import LOKI_PATH, PEER_LOKI_PATH
 from tools.benchmarks.search.victoria_logs import running_victoria_logs
 from tools.benchmarks.small.comparison import VICTORIA_LOGS, Comparison
@@ -38,7 +38,7 @@ _NO_LINGER = "_no_linger"
 
 
 def _export(lines: list[bytes], service: str, host: str) -> bytes:
-    return log_export(lines, "Protobuf", {"service.name": service, "host.name": host})
+    return log_export(lines, {"service.name": service, "host.name": host})
 
 
 def _push(lines: list[bytes], service: str, host: str) -> bytes:
@@ -164,7 +164,7 @@ def _connect(stack: ExitStack, server: _Server, protocol: _Protocol) -> list[Htt
     for number in range(_CONNECTIONS):
         service = f"{protocol.name}{number % _SERVICES}"
         body = protocol.encode(lines[number::_CONNECTIONS], service, f"host-{number}")
-        bodies = with_new_times([body], protocol.encoding)
+        bodies = with_new_times(body, protocol.encoding)
         senders.append(HttpSender(server.address, path, protocol.content_type, bodies))
         stack.enter_context(senders[-1].socket)
     return senders

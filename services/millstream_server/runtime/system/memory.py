@@ -27,6 +27,7 @@ _HUGE_PAGE_USED_PART_MIN = 0.75
 
 # The number of new containers that triggers a collection, and the number of collections of each
 # generation that triggers a collection of the next older generation.
+# `make bench NAME=partitions` measures how fast a broker opens thousands of partitions.
 _GARBAGE_THRESHOLDS = (100_000, 20, 50)
 # A collection blocks the event loop for about 2 µs per container. With the thresholds above, that
 # can be longer than Raft's election timeout.

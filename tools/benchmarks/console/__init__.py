@@ -1,1 +1,0 @@
-"""``make bench NAME=console``: measures the web console in a real browser."""
