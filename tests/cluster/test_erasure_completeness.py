@@ -7,6 +7,8 @@ import pytest
 from millstream import Admin, AlertRule, NewTopic, Producer
 from millstream.testing import Cluster
 from millstream_server.erasure.broker import follow_ups
+from millstream_server.erasure.planning.split_lines import PORTION_BYTES_MAX
+from millstream_server.logs.fields.split_lines import pieces_of
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, write
 from tests.cluster.uploads import post
 from tests.fakes.s3_versions import delete_noncurrent_versions, enable_versioning
@@ -66,6 +68,19 @@ def test_a_split_line_is_judged_as_a_whole(node, run):
     assert "offset 0: {" in run(node, "erase", "long", "user=ann", "--dry-run")
     run(node, "erase", "long", token, *CONFIRMED)
     assert b"".join(consumed(node, "long").values()).decode() == lines[0]
+
+
+def test_a_line_that_is_too_long_for_its_fields_is_reported_with_its_position(node, run):
+    run(node, "topic", "create", "huge", "-p", "1")
+    line = json.dumps({"user": "ann", "text": "x" * PORTION_BYTES_MAX}).encode()
+    with Producer(client(node)) as producer:
+        producer.send("huge", b"kept")
+        for piece in pieces_of(line, 900_000):
+            producer.send("huge", piece, headers=[("split_line", b"0123456789abcdef")])
+    assert "@record=huge:0@1" in run(node, "erase", "huge", "user=ann", *CONFIRMED)
+    assert "@record" not in run(node, "erase", "huge", "user=ann absent", "--dry-run")
+    assert "too long" not in run(node, "erase", "huge", "@record=huge:0@1", *CONFIRMED)
+    assert consumed(node, "huge") == {0: b"kept"}
 
 
 def test_a_time_range_does_not_leave_pieces_of_a_line_behind(node, run):

@@ -72,6 +72,7 @@ class FindMatchesResponse(_message.Message):
     UNREADABLE_COUNT_FIELD_NUMBER: _builtins.int
     FIRST_UNREADABLE_FIELD_NUMBER: _builtins.int
     USED_SCHEMAS_FIELD_NUMBER: _builtins.int
+    DOUBTFUL_OFFSETS_FIELD_NUMBER: _builtins.int
     further_record_count: _builtins.int
     """As in `ErasurePlan`. Version 0.4.0 leaves it unset, and ignores `anywhere`."""
     has_lost_records: _builtins.bool
@@ -100,6 +101,10 @@ class FindMatchesResponse(_message.Message):
     def used_schemas(self) -> _containers.RepeatedCompositeFieldContainer[_partition_search_service_pb2.UsedSchema]:
         """The schemas of the scanned records."""
 
+    @_builtins.property
+    def doubtful_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The first offset of each split line that is too long to be parsed, if its fields could decide whether it matches."""
+
     def __init__(
         self,
         *,
@@ -112,10 +117,11 @@ class FindMatchesResponse(_message.Message):
         unreadable_count: _builtins.int = ...,
         first_unreadable: _builtins.str = ...,
         used_schemas: _abc.Iterable[_partition_search_service_pb2.UsedSchema] | None = ...,
+        doubtful_offsets: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "first_unreadable", b"first_unreadable", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "records", b"records", "samples", b"samples", "unreadable_count", b"unreadable_count", "unscanned_lists", b"unscanned_lists", "used_schemas", b"used_schemas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "doubtful_offsets", b"doubtful_offsets", "first_unreadable", b"first_unreadable", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "records", b"records", "samples", b"samples", "unreadable_count", b"unreadable_count", "unscanned_lists", b"unscanned_lists", "used_schemas", b"used_schemas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
     _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015

@@ -115,6 +115,7 @@ async def find_matches(
         lines = await SplitLineFinder(in_set_aside, workers, topic, wanted).find()
         set_aside += lines.ranges
         further += lines.further
+        response.doubtful_offsets.extend(lines.doubtful_offsets)
         response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
         await _add_unscanned_copies(replicas, replica, response)
     covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
@@ -128,6 +129,7 @@ async def find_matches(
             yield found
 
     lines = await SplitLineFinder(scan_again, workers, topic, wanted).find()
+    response.doubtful_offsets.extend(lines.doubtful_offsets)
     response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
 
     def summarize() -> None:

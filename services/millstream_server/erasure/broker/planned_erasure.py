@@ -23,6 +23,7 @@ from millstream_server.erasure.planning.plans import (
     backup_warnings,
     check_request,
     check_set_aside_support,
+    long_line_warnings,
     unreadable_warnings,
     unscanned_topics,
     without_dropped,
@@ -66,6 +67,7 @@ class PlannedErasure:
         self.topic_ids: list[bytes] = []
         self._run_count = 0
         self._unreadable: dict[tuple[str, int], tuple[int, str]] = {}
+        self._doubtful_lines: set[tuple[str, int, int]] = set()
         self._used_schemas: defaultdict[str, set[SchemaUse]] = defaultdict(set)
 
     async def scan(self, access: Access) -> None:
@@ -96,6 +98,7 @@ class PlannedErasure:
             erasure_warnings(context.image.metadata_version, self.wanted.query)
         )
         self.summary.warnings.extend(unreadable_warnings(self._unreadable))
+        self.summary.warnings.extend(long_line_warnings(self._doubtful_lines))
         await self._find_other_copies()
         unrecorded_url = await unrecorded_backup_url(context.replicas.context)
         self.summary.warnings.extend(backup_warnings(self.summary, context.image, unrecorded_url))
@@ -196,6 +199,9 @@ class PlannedErasure:
             if found.unreadable_count:
                 unreadable = found.unreadable_count, found.first_unreadable
                 self._unreadable[target.name, partition] = unreadable
+            self._doubtful_lines.update(
+                (target.name, partition, offset) for offset in found.doubtful_offsets
+            )
             self.progress.partitions_done += 1
 
     async def _scan_partition(

@@ -123,6 +123,21 @@ def unreadable_warnings(found: Mapping[tuple[str, int], tuple[int, str]]) -> lis
     ]
 
 
+def long_line_warnings(lines: Collection[tuple[str, int, int]]) -> list[str]:
+    """Return a warning if the fields of some lines could not be checked. Each line is given by its
+    topic, its partition and its first offset."""
+    if not lines:
+        return []
+    named = sorted(lines)[:SAMPLES_MAX]
+    positions = ", ".join(f"@record={topic}:{number}@{offset}" for topic, number, offset in named)
+    others = f" and {len(lines) - len(named):,} more" if len(lines) > len(named) else ""
+    return [
+        "some lines are too long to be parsed, so the query treats their fields as missing, and "
+        f"may misjudge them: {positions}{others}; check these lines, and to erase one, use its "
+        "position or a text that it contains as the query"
+    ]
+
+
 def check_set_aside_support(
     records: pb.ErasedRecords, brokers: Iterable[DescribeErasingResponse | None]
 ) -> None:

@@ -3,7 +3,8 @@
 A long line is stored as several records, its *pieces*, and the text to erase may lie across two of
 them. A worker therefore joins the pieces. If a line of the pieces A, B, C and D is too long for
 that, it is examined in *windows* that overlap by one piece, such as ABC and CD. A term holds if it
-matches any window, and a matching line is erased with all its pieces.
+matches any window, and a matching line is erased with all its pieces. A window is not valid
+JSON, so the plan names each such line whose fields could have changed the result.
 """
 
 from collections.abc import Iterable, Iterator
@@ -50,6 +51,8 @@ class SplitLines:
         for piece in sorted(set(pieces)):
             self._lines.setdefault(piece.split_id, []).append(piece)
         self._reaches: dict[str, bytes] = {}
+        # The ids of the lines with more than one window.
+        self._unparsed: set[str] = set()
 
     def portions(self, bytes_max: int = PORTION_BYTES_MAX) -> Iterator[list[Window]]:
         """Yield the windows of all lines, as many at a time as fit into ``bytes_max``."""
@@ -69,6 +72,8 @@ class SplitLines:
 
     def add_reaches(self, split_id: str, reaches: bytes) -> None:
         """Add the result of ``ErasureQuery.reaches_in`` for one window of a line."""
+        if split_id in self._reaches:
+            self._unparsed.add(split_id)
         earlier = self._reaches.get(split_id, reaches)
         self._reaches[split_id] = bytes(map(min, earlier, reaches))
 
@@ -79,6 +84,14 @@ class SplitLines:
             for split_id, reaches in self._reaches.items()
             if self._query.holds_for(reaches, reach)
         ]
+
+    def doubtful_offsets(self) -> list[int]:
+        """Return the first offset of each line that ``matching`` may have misjudged."""
+        return sorted(
+            self._lines[split_id][0].offset
+            for split_id in self._unparsed
+            if self._query.depends_on_fields(self._reaches[split_id])
+        )
 
 
 def runs_of(lines: Iterable[Iterable[PieceLocation]]) -> list[ErasedRun]:

@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from millstream.record.reserved_headers import RESERVED_HEADERS
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
+from millstream_server.logs.fields.extraction.names import TOPIC
 from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
 from millstream_server.logs.fields.own_values.any_depth import spelled_keys
 from millstream_server.logs.fields.spelling.requirements import Requirements
@@ -44,6 +45,8 @@ _UNRELATED_LINES = ("x", b"q"), ("y", b"7")
 _EVERY_LINE = "@topic=*"
 #: The text or the stored bytes of an event that mentions a pair have one of these.
 PAIR_MARKS = b"=", b"\\u003"
+# Tests one term of a query. The flag is set if the term is within an odd number of negations.
+_LeafTest = Callable[[Term, bool], bool]
 
 
 class Reach(IntEnum):
@@ -88,7 +91,12 @@ class ErasureQuery:
 
     def _matches_within(self, line: ParsedLine, reach: Reach) -> bool:
         readings = _Readings(line)
-        return _holds(self.term, reach, lambda leaf, limit: readings.reach(leaf, limit) <= limit)
+
+        def matches(leaf: Term, is_negated: bool) -> bool:
+            limit = _limit(reach, is_negated)
+            return readings.reach(leaf, limit) <= limit
+
+        return _holds(self.term, matches)
 
     def reaches_in(
         self, topic: str, pieces: Sequence[LineContent], parsers: ParserSet = NO_PARSERS
@@ -109,8 +117,31 @@ class ErasureQuery:
 
     def holds_for(self, reaches: bytes, reach: Reach) -> bool:
         """True if a line with this result of ``reaches_in`` matches within a reach."""
+        return _holds(self.term, self._results(reaches, reach))
+
+    def depends_on_fields(self, reaches: bytes) -> bool:
+        """True if ``holds_for`` may be wrong for a line that was not parsed as a whole. Any field
+        that seems to be missing from such a line could have any value."""
+        empty = ParsedLine("", None, None, ())
+        unknown = {
+            leaf
+            for leaf, reach in zip(self._leaves, reaches, strict=True)
+            if any(condition.field.name != TOPIC for condition in leaf.conditions())
+            and (reach == Reach.NOWHERE or leaf.matches(empty))
+        }
+        known = self._results(reaches, self.reach)
+
+        def at_best(leaf: Term, is_negated: bool) -> bool:
+            return not is_negated if leaf in unknown else known(leaf, is_negated)
+
+        def at_worst(leaf: Term, is_negated: bool) -> bool:
+            return is_negated if leaf in unknown else known(leaf, is_negated)
+
+        return _holds(self.term, at_best) != _holds(self.term, at_worst)
+
+    def _results(self, reaches: bytes, reach: Reach) -> _LeafTest:
         reach_of = dict(zip(self._leaves, reaches, strict=True))
-        return _holds(self.term, reach, lambda leaf, limit: reach_of[leaf] <= limit)
+        return lambda leaf, is_negated: reach_of[leaf] <= _limit(reach, is_negated)
 
     def decide(self, table: CellTable) -> MatchVerdict:
         """Decide the conditions on fields by their columns. Such conditions have no reach."""
@@ -154,16 +185,18 @@ def has_vacuous_term(query: str) -> bool:
     return any(all(map(leaf.matches, lines)) for leaf in leaves_of(term))
 
 
-def _holds(
-    term: Term, reach: Reach, matches: Callable[[Term, Reach], bool], *, is_negated: bool = False
-) -> bool:
+def _limit(reach: Reach, is_negated: bool) -> Reach:
+    return Reach.SEARCH if is_negated else reach
+
+
+def _holds(term: Term, matches: _LeafTest, *, is_negated: bool = False) -> bool:
     """Combine the results of ``matches`` for the leaves of a term."""
     if isinstance(term, Not):
-        return not _holds(term.term, reach, matches, is_negated=not is_negated)
+        return not _holds(term.term, matches, is_negated=not is_negated)
     if isinstance(term, AllOf | AnyOf):
-        results = (_holds(part, reach, matches, is_negated=is_negated) for part in term.terms)
+        results = (_holds(part, matches, is_negated=is_negated) for part in term.terms)
         return all(results) if isinstance(term, AllOf) else any(results)
-    return matches(term, Reach.SEARCH if is_negated else reach)
+    return matches(term, is_negated)
 
 
 class _Readings:

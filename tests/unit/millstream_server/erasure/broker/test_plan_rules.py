@@ -174,3 +174,33 @@ def test_windows_give_the_same_result_as_whole_lines(query, expected, bytes_max)
             lines.add_reaches(window[0].split_id, erasure.reaches_in("logs", pieces))
     matching = [piece for line in lines.matching(erasure.reach) for piece in line]
     assert matching == [piece for piece in values if piece.split_id == expected]
+
+
+@pytest.mark.parametrize(
+    ("query", "is_in_doubt"),
+    [
+        ("user=ann", True),
+        ("user!=ann", True),
+        ('NOT user===""', True),
+        ("user=ann OR absent", True),
+        ("tea user=ann NOT user=bob", True),
+        ("ann", False),
+        ("user=ann absent", False),
+        ("user=ann OR tea", False),
+        ("service=shop tea", False),
+        ("@topic=*", False),
+    ],
+)
+def test_a_line_in_several_windows_is_reported_if_its_fields_could_decide(query, is_in_doubt):
+    values = [b'{"user":', b'"ann","item":', b'"tea"}']
+    pieces = [PieceLocation(offset, 1, "a", 4) for offset in (7, 8, 9)]
+    erasure = ErasureQuery(query, anywhere=False)
+    for bytes_max, expected in (12, []), (8, [7] if is_in_doubt else []):
+        lines = SplitLines(erasure, pieces)
+        for [window] in lines.portions(bytes_max):
+            contents = [
+                LineContent(None, values[piece.offset - 7], [("service", b"shop")])
+                for piece in window
+            ]
+            lines.add_reaches("a", erasure.reaches_in("logs", contents))
+        assert lines.doubtful_offsets() == expected
