@@ -43,6 +43,8 @@ def test_a_replica_that_was_moved_away_while_its_broker_was_down_forgets_a_delet
         move_to(others)
         producer.send_and_wait("users", None, key="ann")
         wait_until(is_tombstone_removed, "the removal of the tombstone", pause_s=0.2)
+        # Assigned again before it starts, the broker does not delete its old log.
+        admin.alter_partition_reassignments({USERS: [away, *others]})
         cluster.restart(away)
         move_to([away, *others])
         admin.elect_leaders("preferred", [USERS])

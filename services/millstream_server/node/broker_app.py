@@ -34,6 +34,7 @@ from millstream_server.broker.fetch.subscribe_handler import SubscribeHandler
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.internal_log import InternalLog
+from millstream_server.broker.lifecycle.former_replicas import FormerReplicas
 from millstream_server.broker.lifecycle.log_reports import LogReports
 from millstream_server.broker.lifecycle.reconciler import Reconciler
 from millstream_server.broker.lifecycle.restarting import (
@@ -296,11 +297,13 @@ class BrokerApp:
         self._handovers = HandoverReports(self.replicas)
         self._leader = Leader(self.replicas, self._identity.cluster_id, self._keeper)
         self._reports = LogReports(context)
+        self._former = FormerReplicas(context, self._peers)
         self._reconciler = Reconciler(
             self.replicas,
             self._upkeep_thread,
             self._followed,
             self._reports,
+            self._former,
             on_led=self._leader.led,
         )
         compaction_thread = self._thread("log-compaction")
@@ -504,6 +507,7 @@ class BrokerApp:
                 "broker-compacts": self._compaction.run,
                 **self.sealing.loops(),
                 "broker-reports": self._reports.run,
+                "broker-compares-former-logs": partial(self._former.run, self._reconciler.release),
                 "broker-keeps-in-sync-sets": self._keeper.run,
                 "broker-hands-over": self._handovers.run,
                 "broker-removes-trims": partial(

@@ -425,6 +425,12 @@ class Invariants:
                 where = f"{machine.host} {replica.state.topic}-{replica.state.number}"
                 raise Violation("offsets-not-dense", f"{where}: {before} then {batch}")
 
+    def count_unserved_logs(self) -> None:
+        """Count the logs that running brokers keep without a replica."""
+        for machine in self._serving():
+            for _ in machine.app.directory.logs.keys() - machine.app.replicas.by_key.keys():
+                self._world.count("unserved_logs")
+
     def producers_match_logs(self) -> int:
         """Check that producer state depends only on the log (invariant 22, producer state). Return
         the number of producers that were compared."""

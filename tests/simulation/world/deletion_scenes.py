@@ -26,8 +26,8 @@ def _with_c(at: float) -> Fault:
 
 
 def _away_and_back(random: Random) -> list[Fault]:
-    """C starts before or after it gets the partition back. In the second case, it never sees an
-    image without its replica."""
+    """C starts before or after it gets the partition back. In the first case, it may delete its
+    old log in time. In the second, it never sees an image without its replica."""
     down = Fault(2.5, "kill", _C, lasts_s=random.choice((4.0, 6.0)))
     return [down, _without_c(2.6), _with_c(random.uniform(7.5, 8.0))]
 
@@ -45,8 +45,10 @@ def _markers_missed(random: Random) -> Plan:
 
 
 def _stale_log_crashes(random: Random) -> Plan:
-    """A broker crashes while it replaces its stale log, or while it catches up afterwards."""
+    """A broker crashes while it replaces its stale log, or while it catches up afterwards. It
+    still has that log, because it could not reach the leader to compare it."""
     faults = [Fault(2.5, "kill", _C, lasts_s=3.0), _without_c(2.6), _with_c(7.0)]
+    faults += [link(5.0, "cut", _C, broker, 2.3) for broker in (_A, _B)]
     steps = random.randrange(2, 24)
     faults.append(Fault(7.0, "crash_point", _C, steps, random.random(), 0.1))
     return _plan([*faults, *leads(9.5, _C)])
@@ -76,6 +78,11 @@ def _compacted_beyond_new_leader(random: Random) -> Plan:
     faults = [link(2.0, "cut", _C, broker, at - 1.5) for broker in (_A, _B)]
     faults += [Fault(at, "kill", broker, lasts_s=6.5) for broker in (_B, _A)]
     return _plan([*faults, Fault(at + 5.0, "elect_unclean")])
+
+
+def moved_away_for_good() -> Plan:
+    """A replica is moved away while its broker is down, and does not return."""
+    return _plan([Fault(2.5, "kill", _C, lasts_s=4.0), _without_c(2.6)])
 
 
 DELETION_SCENES: dict[str, Callable[[Random], Plan]] = {

@@ -621,6 +621,7 @@ class _Schedule:
     def _judge(self) -> None:
         self._invariants.look()
         self._invariants.look_at_logs()
+        self._invariants.count_unserved_logs()
         self._branches.note("producers_compared", self._invariants.producers_match_logs())
         self._branches.note("14: log cut to agree with its leader", self._invariants.truncations)
         if self._plan.has_pushes:

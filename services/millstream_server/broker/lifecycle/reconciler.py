@@ -7,8 +7,9 @@ All brokers use the same order, so a partition's leader and followers are ready 
 time. This matters because writes wait for all of them.
 
 Data is never removed just because the metadata lacks it. A log is set aside as deleted only if the
-broker has seen the deletion or the reassignment itself, and it then stays on the disk for a while,
-or if an erasure names its topic. If a partition returns to a log that has missed deletions, the
+metadata records its topic's deletion, if the broker has seen the reassignment or the leader has
+confirmed that it has the records, or if an erasure names its topic. Except in an erasure, it then
+stays on the disk for a while. If a partition returns to a log that has missed deletions, the
 follower finds that log stale, and it is replaced.
 """
 
@@ -25,6 +26,7 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.lifecycle.former_replicas import FormerReplicas
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import fitted_to_disk, log_config
 from millstream_server.broker.replicas.registry import Replicas
@@ -36,6 +38,7 @@ from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.state.partition import Partition, Role
 from millstream_server.broker.state.staleness import Staleness
 from millstream_server.runtime.system.interfaces import Executor
+from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
@@ -57,6 +60,7 @@ class Reconciler:
         upkeep: Executor,
         followed: FollowedPartitions,
         reports: LogReports,
+        former: FormerReplicas,
         *,
         on_led: Callable[[_Key], None],
     ) -> None:
@@ -66,6 +70,7 @@ class Reconciler:
         self._context = replicas.context
         self._followed = followed
         self._reports = reports
+        self._former = former
         self._on_led = on_led
         self._upkeep = upkeep
         self._node_id = replicas.context.node_id
@@ -94,6 +99,7 @@ class Reconciler:
         if self._node_id in delta.changed_node_ids:
             for topic, state in delta.image.partitions_of_node(self._node_id):
                 touched.add((topic.topic_id, state.number))
+            touched.update(self.orphans())
         for topic_id in delta.changed_topic_ids:
             before = delta.previous.topics.get(topic_id)
             topic = delta.image.topics[topic_id]
@@ -136,6 +142,11 @@ class Reconciler:
         """Have a partition reconciled again."""
         self._changed[key] = None
         self._wake.set()
+
+    def release(self, log: Log) -> None:
+        """Treat a former replica whose records the leader has like one that was seen to move."""
+        self._unassigned.setdefault(log.key, log.epochs.latest or 0)
+        self.queue(log.key)
 
     def try_again(self) -> None:
         """Retry the operations that failed, since the disk may have free space now."""
@@ -234,8 +245,8 @@ class Reconciler:
                 self._unassigned[key] = replica.state.leader_epoch
                 self._drop(replica)
             # Before the registration, the image may be older than the log.
-            if self._registered() and (key[0] in self._erased_topic_ids() or self._has_moved(key)):
-                await self._delete_unassigned(key)
+            if self._registered():
+                await self._align_unassigned(key)
             return
         self._unassigned.pop(key, None)
         if self._context.disk.offline is not None or not self._registered():
@@ -270,6 +281,19 @@ class Reconciler:
             await self._lead(replica, state)
         else:
             self._follow(replica, state)
+
+    async def _align_unassigned(self, key: _Key) -> None:
+        log = self._context.directory.logs.get(key)
+        if log is None:
+            self._unassigned.pop(key, None)
+        elif key[0] in self._erased_topic_ids() or self._is_deleted(key) or self._has_moved(key):
+            await self._delete_unassigned(key)
+        elif key not in self._unassigned:
+            self._former.compare(log)
+
+    def _is_deleted(self, key: _Key) -> bool:
+        """Return True if the image lists a partition's topic among the last deleted topics."""
+        return any(topic.topic_id == key[0] for topic in self.image.backups.former_topics)
 
     def _has_moved(self, key: _Key) -> bool:
         """Return True if other brokers serve a former replica's partition in a later leader epoch.
@@ -611,6 +635,8 @@ class Reconciler:
             return
         self._orphans_reported = True
         for topic_id, number in self.orphans():
+            if self.image.partition(topic_id, number) is not None:
+                continue
             _log.warning(
                 "log of an unknown partition is kept but not served",
                 topic_id=topic_id.hex(),

@@ -15,6 +15,7 @@ from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as metadata_pb
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
+from millstream_server.broker.replicas.log_comparison import comparison_of
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.cluster.backup_calls import report_erasure
@@ -161,15 +162,7 @@ class PassRunner:
     ) -> None:
         """Raise ServiceError unless a follower may be wiped."""
         log = replica.log
-        request = pb.CompareLogRequest(
-            topic_id=replica.state.topic_id,
-            partition=replica.state.number,
-            end_offset=log.end_offset,
-        )
-        epoch = log.epochs.epoch_of(log.end_offset - 1)
-        if epoch is not None and log.end_offset > log.start_offset:
-            request.last_epoch = epoch
-        leader = await self._context.call(leader_id, "CompareLog", request)
+        leader = await self._context.call(leader_id, "CompareLog", comparison_of(log))
         if not is_reconciled(range(log.start_offset, log.end_offset), leader, erased):
             raise _waiting("the replica is catching up with its leader")
 
