@@ -54,6 +54,7 @@ def check_verdicts(term, lines, expected, label):
         ("status in (200, 204)", FAILURE, ()),
         ("host=*", FAILURE, ()),
         ("level~info", FAILURE, ()),
+        ("level=inf*", FAILURE, ()),
         ('"status": 200', FAILURE, ()),
         ('"id": 7', json.dumps({"id": 1, "msg": '{"id":7}'}), ()),
         (r'user="a\tb"', json.dumps({"user": "ann", "msg": 'not user="a\tb"'}), ()),
