@@ -401,17 +401,33 @@ def test_a_mask_and_its_preview_understand_a_registered_schema(admin, client, to
     assert stored(client, topic)[2:] == [start + b"\x1aMASKED-emails\0"]
 
 
-def test_a_policy_ignores_the_search_mode_and_its_preview_says_so(admin, client):
+def test_a_drop_spares_the_events_that_a_search_does_not_show(admin, client):
     name = f"events-{uuid.uuid4().hex[:8]}"
     admin.create_topics([NewTopic(name, 1, 1, configs={"search.mode": "events"})])
     admin.wait_for_topics([name])
     policy = Policy(name, name, where="level=info", drop=True)
     admin.create_policy(policy)
     with Producer(**client) as producer:
-        for line in (b'{"severity":"info"}', b'{"severity":"error"}'):
+        for line in (b'{"severity":"info"}', b'{"level":"info"}'):
             producer.send(name, line)
-    assert stored(client, name) == [b'{"severity":"error"}']
-    assert any("ignores search.mode" in text for text in admin.test_policy(policy).warnings)
+    assert stored(client, name) == [b'{"severity":"info"}']
+    assert any("may remove fewer" in text for text in admin.test_policy(policy).warnings)
+    admin.delete_policy(name)
+
+
+def test_a_mask_covers_the_events_that_a_search_shows(admin, client):
+    name = f"events-{uuid.uuid4().hex[:8]}"
+    admin.create_topics([NewTopic(name, 1, 1, configs={"search.mode": "events"})])
+    admin.wait_for_topics([name])
+    policy = Policy(name, name, where="env!=test", mask="email")
+    admin.create_policy(policy)
+    line = '{"message":"copied from env=test for ann@example.org"}'
+    masked = line.replace("ann@example.org", f"MASKED-{name}")
+    with Producer(**client) as producer:
+        producer.send(name, line.encode())
+    assert stored(client, name) == [masked.encode()]
+    assert admin.test_policy(policy, lines=[line]).affected_lines == 1
+    assert any("may mask more" in text for text in admin.test_policy(policy).warnings)
     admin.delete_policy(name)
 
 

@@ -12,7 +12,8 @@ SEARCH_MODE_KEY = ConfigKey(
     _LOGS,
     "How searches, alerts and erasures read the records without a schema. With events, a name is "
     "the JSON member of that name, as in a record with a schema: no log format, parser, alias or "
-    "inferred level applies. Policies ignore this setting.",
+    "inferred level applies. A policy's condition tests a record both as an event and as a log "
+    "line: a mask needs either match, and a drop both.",
     words=(_LOGS, _EVENTS),
 )
 

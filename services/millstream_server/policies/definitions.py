@@ -6,6 +6,7 @@ from copy import deepcopy
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
 from millstream_metadata.metadata_version import PASS_BINARY_VERSION, check_allowed
+from millstream_metadata.topics import search_mode
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
@@ -132,15 +133,30 @@ def topic_rules(
     records: Iterable[PolicyRecord],
     parsers: Iterable[ParserRule],
     log_topics: LogTopics,
+    *,
+    reads_events: bool = False,
 ) -> TopicRules:
     """Return the rules for a topic with these policies and parsers. An empty name stands for log
     lines without a topic."""
     is_log_topic = not topic_name or log_topics.includes(topic_name)
     rules = tuple(map(rule_of, records))
-    return TopicRules(topic_name, rules, ParserSet(parsers).encoded, is_log_topic=is_log_topic)
+    return TopicRules(
+        topic_name,
+        rules,
+        ParserSet(parsers).encoded,
+        is_log_topic=is_log_topic,
+        reads_events=reads_events,
+    )
 
 
 def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> TopicRules:
     """Return the rules that the leaders of a topic apply."""
     parsers = rules_for(image, topic.name, log_topics)
-    return topic_rules(topic.name, policies_of(image, topic, log_topics), parsers, log_topics)
+    records = policies_of(image, topic, log_topics)
+    return topic_rules(
+        topic.name,
+        records,
+        parsers,
+        log_topics,
+        reads_events=search_mode.reads_events(topic.configs),
+    )

@@ -22,8 +22,8 @@ def rules_for(image: Image, topic_name: str, log_topics: LogTopics) -> tuple[Par
 
 
 def parsers_for(image: Image, topic_name: str, log_topics: LogTopics) -> ParserSet:
-    """Return the set with which searches read a topic. Policies and ingestion use ``rules_for``
-    instead, so that a change of ``search.mode`` cannot make them drop more or mask less."""
+    """Return the set with which searches read a topic. Policies and ingestion use ``rules_for``,
+    so that ``search.mode=events`` cannot make them drop more or mask less."""
     topic = image.topic(topic_name)
     if topic is not None and reads_events(topic.configs):
         return ONLY_EVENTS

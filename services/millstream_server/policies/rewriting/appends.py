@@ -7,7 +7,7 @@ removed record leaves a gap, as after compaction.
 """
 
 from collections.abc import Iterator, Sequence
-from functools import reduce
+from functools import partial, reduce
 from itertools import compress, count
 from operator import or_
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from millstream.record import parse_header
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.parsers.matching.parser_set import ParserSet
+from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS, ParserSet
 from millstream_server.policies.rewriting.decisions import DecidedRows, decide_rows, removed_errors
 from millstream_server.policies.rewriting.messages import (
     RewriteResult,
@@ -88,8 +88,10 @@ def _rewritten(
     finder = PartFinder(schemas, needs_unregistered=rules.masks_fields)
     if rules.decodes:
         finder.read(batch.decoded for batch in batches)
-    records = _records_of(rules, batches, finder.parts, may_grow=may_grow)
-    decided = decide_rows(rules, records, finder.unregistered)
+    read_with = partial(_records_of, rules, batches, finder.parts, may_grow=may_grow)
+    records = read_with(ParserSet.decode(rules.parsers))
+    events = read_with(ONLY_EVENTS) if rules.reads_events else None
+    decided = decide_rows(rules, records, events, finder.unregistered)
     if not (decided.affected or decided.rejected or decided.passed):
         return [RewriteResult()] * len(sent)
     is_changed = _in_any([*decided.affected.values(), *decided.rejected.values()], len(records))
@@ -119,10 +121,10 @@ def _records_of(
     rules: TopicRules,
     batches: list[_SentBatch],
     parts: dict[int, list[TypedPart]],
+    parsers: ParserSet,
     *,
     may_grow: bool,
 ) -> TaskRecords:
-    parsers = ParserSet.decode(rules.parsers)
     decoded = [batch.decoded for batch in batches]
     if parts:
         return TypedRecords(

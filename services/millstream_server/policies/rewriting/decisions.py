@@ -5,6 +5,10 @@ as they were sent, and decoded if they have a schema. A policy without ``reads_s
 records only by their bytes, and masks them if either form meets its condition. If a part with a
 registered schema does not decode, no condition can be trusted: masks apply, and drops do not.
 
+With ``search.mode=events``, a condition tests each record both as a log line and as an event. A
+mask needs either result, and a drop both. A mask thus covers every record that a search shows, a
+drop removes no other, and the setting cannot make a stored policy mask less or drop more.
+
 If a part's schema is not registered, a mask cannot find the fields that it names, so the part
 counts as a binary match. It is only passed and counted where a rejection might be wrong.
 """
@@ -60,10 +64,13 @@ class DecidedRows(NamedTuple):
 
 
 def decide_rows(
-    rules: TopicRules, records: TaskRecords, unregistered: Mapping[int, bool]
+    rules: TopicRules,
+    records: TaskRecords,
+    events: TaskRecords | None,
+    unregistered: Mapping[int, bool],
 ) -> DecidedRows:
-    """Choose the rows that drops and samples remove, and mask the others. ``unregistered`` is that
-    of ``PartFinder``."""
+    """Choose the rows that drops and samples remove, and mask the others. ``events`` has the same
+    rows as events, if the topic reads them so. ``unregistered`` is that of ``PartFinder``."""
     is_kept = np.ones(len(records), bool)
     stage = rules.split_stage
     affected = {}
@@ -71,14 +78,17 @@ def decide_rows(
     passed: dict[str, Booleans] = {}
     binary_parts = {}
     for rule in () if stage is SplitStage.KEPT else rules.rules:
-        if rule.mask is None and _has_any(is_removed := _removed_by(rule, records, is_kept, stage)):
+        if rule.mask is not None:
+            continue
+        is_removed = _removed_by(rule, records, events, is_kept, stage)
+        if _has_any(is_removed):
             affected[rule.name] = is_removed
             is_kept = is_kept & ~is_removed
     # A value that another mask has replaced could no longer be followed by its hash.
     for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:
-            is_selected = _masked_by(rule, records, is_kept, stage)
-            is_further = _further_masked_by(rule, records, is_kept, is_selected)
+            is_selected = _masked_by(rule, records, events, is_kept, stage)
+            is_further = _further_masked_by(rule, records, events, is_kept, is_selected)
             found = records.mask(
                 rule.mask, is_selected | is_further, reads_schemas=rule.reads_schemas
             )
@@ -111,13 +121,16 @@ def removed_errors(records: TaskRecords, is_kept: Booleans) -> Booleans:
 
 
 def _masked_by(
-    rule: PolicyRule, records: TaskRecords, among: Booleans, stage: SplitStage
+    rule: PolicyRule,
+    records: TaskRecords,
+    events: TaskRecords | None,
+    among: Booleans,
+    stage: SplitStage,
 ) -> Booleans:
     """Return the rows that meet a mask's condition, or whose line may meet it."""
     if not rule.where:
         return among
-    read = records.decoded if rule.reads_schemas else records
-    is_selected = _matching(rule.where, read, among, rule.mentions)
+    is_selected = _meeting(rule, records, events, among, decodes=rule.reads_schemas)
     if rule.reads_schemas:
         is_selected = is_selected | (among & records.with_unreadable_part())
     is_selected = is_selected | _changed(rule, records, among & ~is_selected, matches=False)
@@ -127,25 +140,33 @@ def _masked_by(
 
 
 def _further_masked_by(
-    rule: PolicyRule, records: TaskRecords, among: Booleans, is_selected: Booleans
+    rule: PolicyRule,
+    records: TaskRecords,
+    events: TaskRecords | None,
+    among: Booleans,
+    is_selected: Booleans,
 ) -> Booleans:
     """Return the rows that meet the condition of an unconfirmed mask only when they are decoded.
     The mask rejects none of them."""
     if rule.reads_schemas or records.decoded is records:
         return np.zeros(len(among), bool)
     among = among & ~is_selected
-    is_match = _matching(rule.where, records.decoded, among, rule.mentions)
+    is_match = _meeting(rule, records, events, among, decodes=True)
     return is_match | (among & records.with_unreadable_part())
 
 
 def _removed_by(
-    rule: PolicyRule, records: TaskRecords, among: Booleans, stage: SplitStage
+    rule: PolicyRule,
+    records: TaskRecords,
+    events: TaskRecords | None,
+    among: Booleans,
+    stage: SplitStage,
 ) -> Booleans:
     """Return the rows that a drop or a sample removes. They include no dead letter, because its
     sender gives up the original once the leader has acknowledged the append."""
+    is_match = _meeting(rule, records, events, among, decodes=rule.reads_schemas)
     if rule.reads_schemas:
         records = records.decoded
-    is_match = _matching(rule.where, records, among, rule.mentions)
     if _has_any(is_match):
         is_match = is_match & ~records.having_headers(ORIGIN_HEADERS)
         if rule.reads_schemas and rule.where:
@@ -188,6 +209,27 @@ def _removes_piece(rule: PolicyRule, piece: ParsedLine) -> bool:
     line = SampledLine(envelope_of(piece), time_ms=0, offset=0)
     [position] = positions_for([line], _sample_of(rule))
     return bool(position >= rule.kept_share)
+
+
+def _meeting(
+    rule: PolicyRule,
+    records: TaskRecords,
+    events: TaskRecords | None,
+    among: Booleans,
+    *,
+    decodes: bool,
+) -> Booleans:
+    """Return the rows that meet a policy's condition, in the safer of the readings."""
+
+    def matching(read: TaskRecords, rows: Booleans) -> Booleans:
+        return _matching(rule.where, read.decoded if decodes else read, rows, rule.mentions)
+
+    as_lines = matching(records, among)
+    if events is None:
+        return as_lines
+    if rule.mask is None:
+        return matching(events, as_lines)
+    return as_lines | matching(events, among & ~as_lines)
 
 
 def _matching(

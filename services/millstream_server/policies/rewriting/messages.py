@@ -62,6 +62,8 @@ class TopicRules(Struct, frozen=True):
     split_stage: SplitStage = SplitStage.SENT
     #: If True, control bytes do not make a value binary.
     is_log_topic: bool = True
+    #: The topic has ``search.mode=events``, so conditions also test each record as an event.
+    reads_events: bool = False
 
     @property
     def decodes(self) -> bool:

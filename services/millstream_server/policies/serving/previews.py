@@ -12,6 +12,8 @@ from itertools import groupby
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from millstream.record.dead_letters import ORIGIN_HEADERS
 from millstream.v1 import policy_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
@@ -142,16 +144,20 @@ class PolicyPreviews:
     def _search_mode_warnings(
         self, policy: pb.Policy, counts: Iterable[pb.PolicyTopicCounts]
     ) -> Iterator[str]:
-        """The counts come from searches, which honor a setting that policies ignore."""
-        topics = filter(None, (self._plane.image.topic(each.topic) for each in counts))
-        names = [topic.name for topic in topics if reads_events(topic.configs)]
+        """The counts come from searches, which read these topics only as events."""
+        names = [each.topic for each in counts if self._reads_events(each.topic)]
         if names and (policy.where.strip() or policy.mask.fields):
             others = " and other topics" if len(names) > 1 else ""
+            effect = "remove fewer" if removes_lines(policy) else "mask more"
             yield (
-                f"The policy ignores search.mode=events of {names[0]}{others}. It reads their "
-                "records without a schema as log lines, so it may affect more or fewer than are "
-                "counted here. To see its exact effect on some of them, use --file."
+                f"Despite search.mode=events of {names[0]}{others}, the policy also reads the "
+                f"records without a schema as log lines, so it may {effect} than are counted "
+                "here. To see its exact effect on some of them, use --file."
             )
+
+    def _reads_events(self, topic_name: str) -> bool:
+        topic = self._plane.image.topic(topic_name)
+        return topic is not None and reads_events(topic.configs)
 
     def _parser_checks(self, record: PolicyRecord, caller: Caller) -> "ParserChecks":
         # Loading the checks would delay the start of every broker.
@@ -186,6 +192,7 @@ class PolicyPreviews:
         """Count errors by dropping them in a worker, which also applies the topic's parsers."""
         policy = pb.Policy(name="errors", where=ERRORS_QUERY, drop=pb.DropAction())
         rules = self._rules(PolicyRecord(policy=policy, uses_own_values=True), topic)
+        rules = replace(rules, reads_events=False)  # The leaders count errors as log lines too.
         return (await self.lines.rewritten(rules, records, caller)).count(None)
 
     def _as_policy_reads(self, query: str, policy: pb.Policy) -> str:
@@ -204,7 +211,13 @@ class PolicyPreviews:
 
     def _rules(self, record: PolicyRecord, topic_name: str) -> TopicRules:
         parsers = rules_for(self._plane.image, topic_name, self._log_topics) if topic_name else ()
-        return topic_rules(topic_name, [record], parsers, self._log_topics)
+        return topic_rules(
+            topic_name,
+            [record],
+            parsers,
+            self._log_topics,
+            reads_events=self._reads_events(topic_name),
+        )
 
     def _searched_entries(self, policy: pb.Policy, caller: Caller) -> list[str]:
         """A search rejects an entry without a topic, but a policy may precede its topics. An entry

@@ -22,22 +22,25 @@ QUOTED_URL = '{"level": "error", "msg": "cannot fetch /probe?path=/healthz&statu
 NO_BREAK = "2026-01-31 12:00:00\xa0INFO probe"
 
 
-def unaffected(rule, texts, parsers=b"", headers=()):
+def unaffected(rule, texts, parsers=b"", headers=(), reads_events=False):
     """Return the lines that a policy leaves alone. Each has a key that the mask would change."""
     key = b"ann@example.org"
     batch = stored_batch(
         [(row, NOW_MS, key, text.encode(), headers) for row, text in enumerate(texts)]
     )
-    [result] = rewrite_appends(TopicRules("logs", (rule,), parsers), [[batch]])
+    rules = TopicRules("logs", (rule,), parsers, reads_events=reads_events)
+    [result] = rewrite_appends(rules, [[batch]])
     records = records_in(*(result.batches or [batch]))
     return [value.decode() for _, _, own_key, value, _ in records if own_key == key]
 
 
-def effects(where, text, parsers=b"", headers=(), **options):
+def effects(where, text, parsers=b"", headers=(), reads_events=False, **options):
     """Return whether a drop and a mask affect a line, which must not depend on the batch's size."""
     rules = [PolicyRule("p", where, 0.0, **options), PolicyRule("p", where, 1.0, MASK, **options)]
     [found] = {
-        tuple(not unaffected(rule, [text] * count, parsers, headers) for rule in rules)
+        tuple(
+            not unaffected(rule, [text] * count, parsers, headers, reads_events) for rule in rules
+        )
         for count in (1, 60)
     }
     return found
@@ -67,6 +70,26 @@ def effects(where, text, parsers=b"", headers=(), **options):
 )
 def test_a_drop_needs_both_readings_and_a_mask_either(where, text, is_dropped, is_masked):
     assert effects(where, text) == (is_dropped, is_masked)
+
+
+@pytest.mark.parametrize("reads_schemas", [False, True])
+@pytest.mark.parametrize(
+    ("where", "text", "as_line", "as_event"),
+    [
+        ("env!=test", '{"message": "copied from env=test"}', False, True),
+        ("level!=info", '{"severity": "info"}', False, True),
+        ("level=info", '{"severity": "info"}', True, False),
+        ("user=bob", '{"extra": {"user": "bob"}}', True, False),
+        ("user=bob", '{"user": "bob"}', True, True),
+        ("user=bob", '{"user": "ann"}', False, False),
+    ],
+)
+def test_an_event_is_dropped_if_it_also_matches_as_a_line_and_masked_if_either_matches(
+    where, text, as_line, as_event, reads_schemas
+):
+    assert effects(where, text, reads_schemas=reads_schemas) == (as_line, as_line)
+    found = effects(where, text, reads_events=True, reads_schemas=reads_schemas)
+    assert found == (as_line and as_event, as_line or as_event)
 
 
 @pytest.mark.parametrize(

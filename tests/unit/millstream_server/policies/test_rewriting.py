@@ -198,10 +198,10 @@ def test_a_sample_keeps_or_drops_all_lines_of_a_trace_in_any_format():
 def test_a_failure_rejects_only_its_own_append_and_does_not_quote_it(monkeypatch):
     decide_rows = appends.decide_rows
 
-    def failing(rules, records, unregistered):
+    def failing(rules, records, *others):
         if len(ADDRESS) in records.value_sizes():
             raise ValueError(ADDRESS)
-        return decide_rows(rules, records, unregistered)
+        return decide_rows(rules, records, *others)
 
     monkeypatch.setattr(appends, "decide_rows", failing)
     good, bad = results_of([HEALTH], [stored_batch(lines(HEALTHY))], [stored_batch(lines(ADDRESS))])
