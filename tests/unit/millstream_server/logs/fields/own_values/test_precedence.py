@@ -110,11 +110,11 @@ def test_an_array_of_messages_is_found_beside_a_quoted_line():
     assert "a" in LineField("message").read(line).texts(with_mentions=False)
 
 
-def test_a_field_may_have_more_places_than_an_integer_has_bits():
+def test_a_field_may_have_more_locations_than_an_integer_has_bits():
     names = LineField("level").names
     levels = ("trace", "debug", "info", "notice", "warn", "error", "fatal")
     records = Records([json.dumps({key: each}).encode() for key in names for each in levels])
-    assert len(records.parsed().column("level").places) > 64
+    assert len(records.parsed().column("level").locations) > 64
     check_table(records, "level")
 
 
