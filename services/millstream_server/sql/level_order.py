@@ -3,6 +3,12 @@
 ``max(level)`` becomes ``arg_max(level, KEY)``, and ``order by level`` becomes ``order by KEY``. The
 key is the rank and then the value. Custom levels thus come first, and a column ``level`` that the
 SQL defines with other values keeps its usual order.
+
+An ENUM would order levels in a third to a half of the CPU time (DuckDB 2.0, the JSON lines of the
+search benchmark, interleaved rounds), but it cannot have the collation that ignores case.
+``level like 'err%'`` and a join with ``'error'`` then find no line, and ``max`` is alphabetical
+again after ``coalesce`` or ``union``. A macro cannot change ``order by``. DuckDB itself parses and
+prints the SQL here, with ``json_serialize_sql`` and its inverse.
 """
 
 import re

@@ -22,7 +22,7 @@ def is_pattern(entry: str) -> bool:
 
 def regular_expression(pattern: str) -> str:
     """Translate a glob pattern or a topic name to an RE2 expression, which must match a whole name.
-    Raises ValueError."""
+    RE2 rejects the results of ``fnmatch.translate``. Raises ValueError."""
     if len(pattern) > _LENGTH_MAX:
         raise ValueError(f"a pattern has at most {_LENGTH_MAX} characters")
     parts = _PART.findall(pattern)

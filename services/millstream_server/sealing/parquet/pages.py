@@ -8,6 +8,11 @@ a page has one frame of zstd with these parts::
 
 The levels say which rows are null. The column ``length`` then gives the position of every value, so
 a page is decompressed only up to the last row that is needed.
+
+pyarrow cannot select a page, even in a file with a page index. With whole chunks, a search for a
+rare word takes 1.5 to 1.9 times the CPU time. If pyarrow gets each page as a file of its own, it
+decompresses the page to its end, and searches take up to 1.24 times, with a median of 1.13
+(pyarrow 27, 40 MB of each search benchmark, interleaved rounds).
 """
 
 import sys

@@ -4,6 +4,9 @@ Values are decoded without a schema, so fields that a later version of Parquet a
 
 A field begins with one byte: the distance from the previous field's number, and the type. For
 example, ``15 04 00`` is a struct whose field 1 is the 32-bit integer 2, in zigzag encoding.
+
+pyarrow exposes no page header, and cannot change a position in a footer: ``append_row_groups``
+keeps those of the other file. ``pages`` and ``footer`` need both, and state what that saves.
 """
 
 from typing import Any, NamedTuple

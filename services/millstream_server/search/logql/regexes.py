@@ -46,7 +46,12 @@ class CapturingRegex:
 
     def split(self, text: str) -> Iterator[tuple[str, Groups | None]]:
         """Yield each match with the text before it, and finally the rest with None. As in Go, an
-        empty match directly after another match does not count."""
+        empty match directly after another match does not count.
+
+        RE2's ``finditer`` and ``sub`` count such matches, and in bytes they find empty matches
+        within a character. Filtering the matches of ``finditer`` in a ``str`` takes 1.3 to 1.4
+        times the CPU time (lines of the fleet benchmark, interleaved rounds).
+        """
         data = text.encode("utf-8", "replace")
         position = 0
         previous_end = None

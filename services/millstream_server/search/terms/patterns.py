@@ -3,6 +3,11 @@ r"""Regular expressions, and the required literals of their matches.
 For example, every match of ``(read|write) failed: \d+`` contains `` failed: ``, and also ``read``
 or ``write``. RE2's Python module does not expose its syntax tree, so this module divides a pattern
 into tokens, after RE2 has accepted it. Anything but a plain character stands for unknown text.
+
+``re2.Filter`` finds such literals too, but does not return them, so it cannot use the search index.
+``possiblematchrange`` reveals only a prefix, and none after ``(?i)``. With only that prefix, a
+search for a rare match of ``\w+ not serialize access`` or ``(?i)could not serialize`` takes 4 to 6
+times the CPU time (40 MB of the fleet benchmark, sealed, interleaved rounds).
 """
 
 import re

@@ -3,6 +3,7 @@
 import re
 
 import pytest
+import re2
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -53,6 +54,13 @@ def test_matches_what_python_matches(pieces: list[str], name: str) -> None:
 )
 def test_examples(pattern: str, name: str, expected: bool) -> None:
     assert TopicPattern(pattern).matches(name) is expected
+
+
+def test_re2_alone_misreads_or_rejects_patterns_of_version_0_2() -> None:
+    assert re2.fullmatch("a{02}", "aa") is None
+    for pattern in (r"a\€?", "(a|b{40}){1,30}", "[[:x:]+]?"):
+        with pytest.raises(re2.error):
+            re2.compile(pattern)
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,13 @@ from itertools import count
 from random import Random
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from msgspec.structs import astuple
 
 from millstream_server.runtime.system.cache_budget import CacheBudget
 from millstream_server.sealing.parquet import footer, writer
+from millstream_server.sealing.parquet.encoding import value_file
 from millstream_server.sealing.parquet.layout import to_stored
 from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.sealing.worker.files import job_files
@@ -51,6 +53,15 @@ def test_any_flipped_byte_is_detected_and_never_yields_other_records(kind):
         assert failure(disk.run(VerifyJob(source.paths))) == (FailureKind.CORRUPT, path), position
         result = disk.run(disk.fill_job(source))
         assert result == intact or result.kind is FailureKind.CORRUPT, position
+
+
+def test_the_checksums_of_pyarrow_alone_miss_a_wrong_row_count_in_a_page_header():
+    """This is why ``SealedFile`` verifies column chunks itself."""
+    file = value_file([pa.array(["a", "b", "c"])], level=1)
+    three_rows, two_rows = b"\x1c\x15\x06", b"\x1c\x15\x04"  # The start of a DataPageHeader
+    corrupt = pa.BufferReader(file.replace(three_rows, two_rows, 1))
+    table = pq.ParquetFile(corrupt, page_checksum_verification=True).read()
+    assert table["value"].to_pylist() == ["a", "b"]
 
 
 def test_a_corrupt_plain_segment_is_never_sealed():

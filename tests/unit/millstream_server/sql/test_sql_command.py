@@ -258,6 +258,20 @@ def test_levels_are_ordered_by_severity(rows, sql, expected):
     assert [row[0] for row in rows(sql)] == expected
 
 
+def test_an_enum_of_duckdb_cannot_both_order_levels_and_ignore_their_case(rows):
+    """This is why ``level_order`` rewrites the SQL."""
+    matching = "select distinct level from logs where level like 'err%'"
+    worst = "select max(level) from (select coalesce(level, 'none') as level from logs)"
+    assert rows(matching) == rows(worst) == [("ERROR",)]
+    with duckdb.connect() as database:
+        database.execute("create table logs (level enum('WARNING', 'ERROR'))")
+        database.execute("insert into logs values ('WARNING'), ('ERROR')")
+        assert database.sql(matching).fetchall() == []
+        assert database.sql(worst).fetchall() == [("WARNING",)]
+        with pytest.raises(duckdb.BinderException, match="collations"):
+            database.sql("select level collate nocase from logs")
+
+
 def test_the_worst_level_keeps_the_name_of_its_column(run):
     [name] = duckdb.sql("select max(level) from (select 1 as level)").columns
     assert json.loads(run("select max(level) from logs")[1]) == {name: "ERROR"}

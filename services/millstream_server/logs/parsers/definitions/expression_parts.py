@@ -2,6 +2,10 @@ r"""Divides an RE2 expression into its consecutive *parts*, from which shortcuts
 
 The parts of ``\[ *(?P<g0>\w+)\]`` are ``\[``, `` *``, ``(?P<g0>\w+)`` and ``\]``. A line whose
 group is ``e`` thus contains ``[e]`` or `` e]``, which the prefilter can look for.
+
+RE2's Python module does not expose the structure of an expression. Without its parts,
+``rule_groups`` takes twice the CPU time for the ingress lines of the fleet benchmark, and 1.2 times
+for nginx's combined format (interleaved rounds).
 """
 
 import re

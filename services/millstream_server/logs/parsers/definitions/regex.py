@@ -1,4 +1,8 @@
-"""Translates an RE2 expression with named groups, and checks the expressions of all notations."""
+"""Translates an RE2 expression with named groups, and checks the expressions of all notations.
+
+RE2 parses the result. The text cannot go to it unchanged, because RE2 rejects a group name such as
+``http.status``, and Arrow's ``extract_regex`` rejects unnamed groups.
+"""
 
 import re
 

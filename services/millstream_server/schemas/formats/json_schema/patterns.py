@@ -1,4 +1,8 @@
-"""Decides what a regular expression's literal prefix reveals, and never runs the expression."""
+r"""Decides what a regular expression's literal prefix reveals, and never runs the expression.
+
+JSON Schema has the dialect of ECMA-262, for which RE2 would give wrong answers. For example, its
+``\s`` lacks the no-break space, and its dot matches a carriage return.
+"""
 
 import re
 

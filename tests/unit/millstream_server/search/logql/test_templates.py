@@ -4,6 +4,7 @@ import re
 from itertools import product
 
 import pytest
+import re2
 
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.logql.pipeline.pipeline import pipeline_for
@@ -115,3 +116,11 @@ def test_any_arguments_give_a_result_or_a_template_error(name):
             except TemplateError:
                 continue
             assert len(text_of(result).encode()) < 1000
+
+
+@pytest.mark.parametrize(
+    ("regex", "text", "expected"), [("a*", "baac", "-b-c-"), ("$", "ab", "ab-"), ("", "é", "-é-")]
+)
+def test_empty_matches_are_replaced_as_in_go_and_not_as_by_re2_alone(regex, text, expected):
+    assert rendered(f'{{{{ regexReplaceAll "{regex}" "{text}" "-" }}}}') == expected
+    assert re2.sub(regex.encode(), b"-", text.encode()) != expected.encode()

@@ -4,6 +4,9 @@ The pattern has already been compiled, so its syntax is valid. Only its structur
 that matches one character keeps its source, and ``re`` can be asked what it matches. For example,
 ``\d+:`` becomes ``(Repetition(1, None, (Character("\d"),)), Character(":"))``. The tree does not
 distinguish lazy and possessive repetitions from greedy ones, or atomic groups from plain ones.
+
+RE2 exposes no tree either, and rejects these patterns. ``relaxed_patterns`` states what the tree
+saves.
 """
 
 import re

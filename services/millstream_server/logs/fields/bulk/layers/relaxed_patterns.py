@@ -9,6 +9,11 @@ about the few texts that remain.
 The result is meant for ``Texts.array``, in which each text ends with a line feed. The format's
 pattern must be ASCII, with the flag ``re.ASCII``, and a condition must follow the group that it
 tests. A backreference relaxes to "any text".
+
+RE2 accepts none of 44 formats as written, and only 13 without their possessive repetitions, so
+neither ``re2.Set`` nor ``re2.Filter`` can select among them. With those 13 in a set and the others
+in ``re``, ``text_groups`` takes 2.7 times the CPU time on the text lines of the fleet benchmark, in
+interleaved rounds. With a filter, it takes 3.8 times, and with Arrow's kernel 3.5 times.
 """
 
 import re

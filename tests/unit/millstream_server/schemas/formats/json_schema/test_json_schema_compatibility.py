@@ -5,6 +5,7 @@ from decimal import Decimal
 from typing import Annotated, Literal
 
 import pytest
+import re2
 from pydantic import ConfigDict, Field, create_model
 
 from millstream_server.schemas.formats import steps
@@ -207,3 +208,9 @@ def test_empty_and_repeated_lists_of_other_registries_are_understood():
     draft = {"$schema": "http://json-schema.org/draft-04/schema#"}
     assert reasons(draft | {"required": []}, draft | {"required": ["a", "a"]}) == []
     assert reasons(draft | {"enum": [1, 1]}, draft | {"enum": [1]}) == []
+
+
+def test_re2_does_not_have_the_dialect_of_json_schema():
+    """This is why the check does not run patterns."""
+    assert not re2.fullmatch(r"\s", "\N{NO-BREAK SPACE}")
+    assert re2.fullmatch(".", "\r")
