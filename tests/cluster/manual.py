@@ -2,7 +2,8 @@
 
 A ``console`` block has commands after ``$`` and their output. An ``sh`` block has a script. A
 ``python`` block has a program, and a ``text`` block after it has the program's output. A block of
-settings is saved under the file name that was mentioned last.
+settings is saved under the file name that was mentioned last. A program whose first line names its
+file, such as ``# shop.py``, is saved instead of run.
 """
 
 import os
@@ -27,8 +28,12 @@ _PART = re.compile(r"^#+ ([^\n]*)$|^( *)```(\w+)\n(.*?)^ *```$", re.DOTALL | re.
 _DEFINITION = re.compile(r"^\w+\(\) \{.*?^\}$|^export [^\n]*", re.DOTALL | re.MULTILINE)
 SETTINGS = ("toml", "properties")
 _FILE = re.compile(rf"`([\w.-]+\.(?:{'|'.join(SETTINGS)}))`")
-# The last line of the output of a long-running command, if the manual omits the rest.
+_PROGRAM_FILE = re.compile(r"# ([\w/.]+\.py)\n")
+# Stands for the lines of output that the manual omits.
 _MORE = "…\n"
+_OMISSION = re.compile(f"^{_MORE}", re.MULTILINE)
+# The output of a program that crashes: an omitted traceback, and its exception.
+_CRASH = re.compile(rf"^{_MORE}\w+Error: ", re.MULTILINE)
 # A node logs this whenever a busy machine does not run it for a moment.
 _PAUSE_WARNING = re.compile(r'^\{.*"event": "controller was paused".*\}\n', re.MULTILINE)
 # Patterns of output that differs between runs.
@@ -53,6 +58,14 @@ class Example:
 
     def __str__(self) -> str:
         return f"{self.page}: {self.code.strip()}"
+
+    @property
+    def file(self) -> str | None:
+        """The name under which the reader saves the example, if it is not run at once."""
+        if self.language in SETTINGS:
+            return self.output
+        named = _PROGRAM_FILE.match(self.code)
+        return named[1] if named and self.language == "python" else None
 
 
 def examples(page: Path) -> list[Example]:
@@ -87,6 +100,12 @@ def _typed(block: str) -> Iterator[tuple[str, str | None]]:
 def comparable(output: str) -> str:
     """Return the output with single spaces, and without the parts that differ between runs."""
     return " ".join(_CHANGING.sub("…", output).split())
+
+
+def _shows(expected: str, printed: str) -> bool:
+    """Return True if the manual shows this output, apart from the lines that it omits."""
+    pattern = ".*".join(re.escape(comparable(part)) for part in _OMISSION.split(expected))
+    return re.fullmatch(pattern, comparable(printed)) is not None
 
 
 class Terminal:
@@ -160,22 +179,22 @@ class Terminal:
             return True
         return False
 
-    def check(self, example: Example) -> None:
-        """Run an example, which must succeed and print the output in the manual. Settings are saved
-        to their file."""
-        if example.language in SETTINGS:
-            (self._folder / str(example.output)).write_text(self._here(example.code))
-            return
+    def check(self, example: Example) -> str:
+        """Run an example, which must succeed and print the output in the manual. Return its output,
+        which is empty for a background command, and for a file, which is only saved."""
+        if example.file:
+            (self._folder / example.file).write_text(self._here(example.code))
+            return ""
         if example.code.startswith("millstream up") or example.code.endswith("&\n"):
             self.start(example)
-            return
+            return ""
         expected = example.output
-        endless = example.language == "python" and expected is not None
-        printed = self._until(
-            example, lambda text: endless and comparable(text) == comparable(str(expected))
-        )
+        is_program = example.language == "python" or example.code.startswith("python ")
+        endless = is_program and expected is not None and not _CRASH.search(expected)
+        printed = self._until(example, lambda text: endless and _shows(str(expected), text))
         if expected is not None:
-            assert comparable(printed) == comparable(expected), f"{example}\n{printed}"
+            assert _shows(expected, printed), f"{example}\n{printed}"
+        return printed
 
     def _with_syslog_port(self, text: str) -> str:
         return re.sub(r"(--syslog-port|-P) 5514", rf"\1 {self._syslog_port}", text)
@@ -208,7 +227,7 @@ class Terminal:
         while process.poll() is None:
             if enough(self._printed(output)):
                 ended_here = True
-                process.send_signal(signal.SIGINT)
+                os.killpg(process.pid, signal.SIGINT)
                 process.wait(TIMEOUT_S)
             elif time.monotonic() > deadline_s:
                 os.killpg(process.pid, signal.SIGKILL)
@@ -219,7 +238,8 @@ class Terminal:
         if ended_here:
             return str(example.output)
         # The expected output shows whether a command must fail.
-        may_fail = re.search("ERROR|^millstream: ", str(example.output))
+        shown = str(example.output)
+        may_fail = re.search("ERROR|^millstream: ", shown) or _CRASH.search(shown)
         assert process.returncode == 0 or may_fail, f"{example}\n{printed}"
         self._defined += "".join(f"{one}\n" for one in _DEFINITION.findall(code))
         return printed
