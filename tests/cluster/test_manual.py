@@ -3,10 +3,13 @@
 test_operating_manual.py runs the pages in docs/operating.
 """
 
+import json
 import re
 import shutil
 from collections.abc import Iterator
+from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -14,7 +17,7 @@ from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examp
 from tests.fakes.interfaces import ports_in_a_row
 from tests.fakes.webhook import Webhook
 from tests.programs import skip_or_fail
-from tests.suites import cases
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -22,7 +25,7 @@ pytestmark = pytest.mark.slow
 NOT_RUN = {
     "python3 -m venv": "the tests have an environment; test_extras.py tries each extra alone",
     "pip install": "needs a package registry",
-    "opentelemetry-instrument ": "needs an application; the instrumentor's tests run one",
+    "opentelemetry-instrument --service_name shop --exporter": "tests/frameworks has the apps",
     "kubectl ": "needs a Kubernetes cluster; test_kubernetes.py plays one",
     "make ": "takes minutes to hours; test_tidy.py checks that the targets exist",
     "millstream tail ": "runs until it is stopped; test_search_commands.py stops it",
@@ -31,8 +34,12 @@ NOT_RUN = {
     "otelcol-contrib ": "as above",
     "fluent-bit ": "as above",
 }
+README = "README.md"
+QUICK_START = "docs/start/quickstart.md"
+TUTORIAL = "docs/start/tutorial.md"
 # The pages whose commands another test or a target runs. All others run against one new node.
 RUN_ELSEWHERE = {
+    **dict.fromkeys([README, QUICK_START, TUTORIAL], "their own tests in this file"),
     "docs/logs/requests.md": "test_logging_recipes.py",
     "docs/logs/python-frameworks.md": "test_logging_recipes.py",
     "docs/logs/sql.md": "make test NAME=sql",
@@ -56,20 +63,20 @@ def port() -> Iterator[int]:
 
 
 @pytest.fixture
-def webhook_url() -> Iterator[str]:
-    with Webhook() as webhook:
-        yield webhook.url
+def webhook() -> Iterator[Webhook]:
+    with Webhook() as running:
+        yield running
 
 
 @pytest.fixture
-def terminal(tmp_path: Path, port: int, webhook_url: str) -> Iterator[Terminal]:
+def terminal(tmp_path: Path, port: int, webhook: Webhook) -> Iterator[Terminal]:
     made = Terminal(
         tmp_path,
         {
             "MILLSTREAM_BOOTSTRAP_SERVERS": f"127.0.0.1:{port}",
             "XDG_STATE_HOME": str(tmp_path),
-            "WEBHOOK_URL": webhook_url,
-            "SLACK_URL": webhook_url,
+            "WEBHOOK_URL": webhook.url,
+            "SLACK_URL": webhook.url,
         },
         port,
     )
@@ -90,13 +97,83 @@ def pages_for_one_node() -> list[str]:
     )
 
 
-@pytest.mark.parametrize("page", cases(pages_for_one_node(), default=["docs/start/quickstart.md"]))
-def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
+def follow(page: str, terminal: Terminal) -> dict[str, str]:
+    """Run a page's examples, and return the last output of each, by its code."""
     found = [example for example in examples(ROOT / page) if is_run(example)]
     needed = {name for example in found for name in PROGRAMS.findall(example.code)}
     if missing := sorted(name for name in needed if not shutil.which(name)):
         skip_or_fail(f"{page} needs {', '.join(missing)}")
     if not any(example.code.startswith("millstream up") for example in found):
         terminal.start(UP)
-    for example in found:
-        terminal.check(example)
+    return {example.code.strip(): terminal.check(example) for example in found}
+
+
+def run(terminal: Terminal, command: str, output: str | None = None) -> str:
+    """Run a command that a page only describes."""
+    return terminal.check(Example("", "", "console", f"{command}\n", output))
+
+
+def documents(output: str) -> list[Any]:
+    """Parse the output of `search`, which prints JSON lines unless it writes to a terminal."""
+    return [json.loads(line) for line in output.splitlines() if line.startswith("{")]
+
+
+def position(output: str) -> tuple[str, int, int]:
+    """Return the topic, the partition and the committed offset that `group describe` lists."""
+    ((topic, partition, committed),) = re.findall(r"(?m)^(\S+) +(\d+) +(\d+) ", output)
+    return topic, int(partition), int(committed)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("page", pages_for_one_node())
+def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
+    follow(page, terminal)
+
+
+def test_the_readme_finds_the_stuck_order_its_trace_and_an_error(terminal: Terminal) -> None:
+    if not find_spec("opentelemetry.distro"):
+        skip_or_fail("opentelemetry-distro is not installed")
+    printed = follow(README, terminal)
+
+    assert position(printed["millstream group describe billing"]) == ("orders", 0, 1)
+    (order,) = documents(printed["millstream search orders items=0"])
+    assert (order["offset"], order["decodedValue"]["id"]) == (1, 8)
+    (error,) = documents(printed["millstream search @logs 'service=backup level>=error'"])
+    assert error["value"] == "ERROR disk full"
+
+    record = printed["millstream record show orders:0@4"]
+    assert '"id":8' in record
+    (command,) = re.findall(r"millstream trace \w+", record)
+    assert re.search("(?s)send orders.*process orders.*ZeroDivisionError", run(terminal, command))
+
+
+def test_the_quick_start_finds_its_order_its_line_and_a_trace(terminal: Terminal) -> None:
+    printed = follow(QUICK_START, terminal)
+
+    (order,) = documents(printed["millstream search shop.orders customer.country=IS"])
+    assert order["decodedValue"]["id"] == 1
+    assert position(printed["millstream group describe reports"]) == ("shop.orders", 0, 6)
+    for query in ("coffee", "'level>=error floor=3'"):
+        (line,) = documents(printed[f"millstream search @logs {query}"])
+        assert line["value"]["message"] == "Out of coffee"
+
+    (span,) = documents(printed["millstream search @logs 'span_kind=server level=error' --last 1"])
+    trace = run(terminal, f"millstream trace {span['value']['trace_id']}")
+    assert span["value"]["message"] in trace
+
+
+@pytest.mark.full
+def test_the_tutorial_finds_the_poison_order_and_ends_with_a_notification(
+    terminal: Terminal, webhook: Webhook
+) -> None:
+    printed = follow(TUTORIAL, terminal)
+
+    (order,) = documents(printed["millstream search orders 'total>60'"])
+    assert order["decodedValue"]["id"] == 1
+    assert position(printed["millstream group describe billing"]) == ("orders", 0, 2)
+    assert '"country":"NL"' in printed["millstream record show orders:0@2"]
+    assert "KeyError: 'NL'" in printed["millstream search @logs 'service=billing level>=error'"]
+
+    wait_until(lambda: webhook.accepted(kind="lag", status="firing"), "the alert to fire")
+    run(terminal, "python billing.py", "order 5: 30.00\n")
+    wait_until(lambda: webhook.accepted(kind="lag", status="resolved"), "the alert to resolve")

@@ -95,7 +95,7 @@ def senders(cluster, syslog_port, tmp_path, monkeypatch):
 
 def test_every_sender_creates_its_topic_and_its_line_is_found(page, cluster, senders, capsys):
     commands = (shlex.split(example.code) for example in examples(ROOT / "README.md"))
-    first_search = next(words[1:] for words in commands if words[:2] == ["millstream", "search"])
+    first_search = next(words[1:] for words in commands if words[1:3] == ["search", "@logs"])
 
     def check(text):
         wait_until(lambda: main(first_search) == 0 and text in capsys.readouterr().out, text)

@@ -1,5 +1,5 @@
-"""Records the README's picture: runs searches of the sample logs on a terminal, and saves their
-output as an SVG file."""
+"""Records the picture of docs/logs/searching.md: runs searches of the sample logs on a terminal,
+and saves their output as an SVG file."""
 
 import io
 import os

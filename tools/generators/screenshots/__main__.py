@@ -15,6 +15,7 @@ from millstream_server.cli.commands.nodes.local.sample.topics import ORDER_TOPIC
 from tests.console.browser import chromium
 from tools.figures import progress
 from tools.generators.screenshots.scene import Scene, running_scene
+from tools.generators.screenshots.stuck_order import take_stuck_order
 
 _DOCS = Path(__file__).resolve().parents[3] / "docs" / "images"
 # The charts of traffic and lag need some history.
@@ -151,6 +152,7 @@ def main() -> None:
     """Start the cluster, take the screenshots, and stop a broker for the last ones."""
     every = Path(folder) if (folder := os.environ.get("FOLDER")) else None
     (every or _DOCS).mkdir(parents=True, exist_ok=True)
+    take_stuck_order((every or _DOCS) / "stuck-order.png")
     with (
         tempfile.TemporaryDirectory() as data,
         running_scene(Path(data)) as scene,
