@@ -130,7 +130,7 @@ generate/alerts: setup ## Generate the alert rules of the chart and the Kustomiz
 	@$(BIN)/python deploy/prometheus/generate.py deploy/kubernetes/components/prometheus-operator/alerts.yaml
 	@cp deploy/prometheus/alerts.yml $(CHART_FILES)
 
-generate/picture: setup ## Record the README's picture of a terminal
+generate/picture: setup ## Record the search guide's picture of a terminal
 	@$(BIN)/python -m tools.generators.picture
 
 generate/screenshots: setup ## Take the manual's screenshots of the console, or all of them into a folder: FOLDER
