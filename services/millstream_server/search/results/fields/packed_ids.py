@@ -23,7 +23,9 @@ class PackedIds:
         self.count = 0
 
     def add(self, column: Sequence[str]) -> bool:
-        """Add one or more values. Returns False, and adds nothing, unless all of them fit."""
+        """Add values. Returns False, and adds nothing, unless all of them fit."""
+        if not column:
+            return True
         piece = "\n".join(column) + "\n"
         length = self._length or len(column[0])
         if not (

@@ -92,6 +92,14 @@ async def test_values_and_conditions_of_events_agree_with_the_parser(seed):
         await check_against_the_parser(*odd_lines(random, 30), ONLY_EVENTS)
 
 
+@pytest.mark.parametrize("parsers", [NO_PARSERS, ONLY_EVENTS], ids=["lines", "events"])
+@pytest.mark.parametrize("value", [None, "", [], {}, [None], [[]], {"floor": None}], ids=repr)
+async def test_a_field_may_be_empty_in_every_record(value, parsers):
+    for name in ("place", "level", "message", "trace_id"):
+        values = [json.dumps({"id": number, name: value}).encode() for number in range(3)]
+        await check_against_the_parser(values, None, parsers)
+
+
 @pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
 async def test_the_fields_of_every_format_are_listed_within_every_wrapper(row):
     random = Random(row.name)
