@@ -556,12 +556,14 @@ type TraceSummary struct {
 	FailedSpans uint32 `protobuf:"varint,4,opt,name=failed_spans,json=failedSpans,proto3" json:"failed_spans,omitempty"`
 	// The number of log lines.
 	Lines uint32 `protobuf:"varint,5,opt,name=lines,proto3" json:"lines,omitempty"`
-	// The services, in the order of their first rows.
+	// The services, in the order of their first rows. A row that names no service has its topic in place of one.
 	Services []string `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
 	// Sentences for people about everything that is missing or was corrected, such as parents, duplicates, cycles, clocks and limits.
 	Notes []string `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
 	// A query that finds the stored spans and lines.
-	Query         string `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
+	Query string `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
+	// The entries of `services` that are only topics, and that no row names as its service.
+	StandInTopics []string `protobuf:"bytes,9,rep,name=stand_in_topics,json=standInTopics,proto3" json:"stand_in_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -652,6 +654,13 @@ func (x *TraceSummary) GetQuery() string {
 	return ""
 }
 
+func (x *TraceSummary) GetStandInTopics() []string {
+	if x != nil {
+		return x.StandInTopics
+	}
+	return nil
+}
+
 var File_millstream_v1_search_traces_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_traces_proto_rawDesc = "" +
@@ -702,7 +711,7 @@ const file_millstream_v1_search_traces_proto_rawDesc = "" +
 	"\tTraceLink\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
 	"\aspan_id\x18\x02 \x01(\tR\x06spanId\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xe1\x01\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\x89\x02\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\bstart_ns\x18\x01 \x01(\x03R\astartNs\x12\x1f\n" +
 	"\vduration_ns\x18\x02 \x01(\x04R\n" +
@@ -712,7 +721,8 @@ const file_millstream_v1_search_traces_proto_rawDesc = "" +
 	"\x05lines\x18\x05 \x01(\rR\x05lines\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\tR\bservices\x12\x14\n" +
 	"\x05notes\x18\a \x03(\tR\x05notes\x12\x14\n" +
-	"\x05query\x18\b \x01(\tR\x05query*\x81\x01\n" +
+	"\x05query\x18\b \x01(\tR\x05query\x12&\n" +
+	"\x0fstand_in_topics\x18\t \x03(\tR\rstandInTopics*\x81\x01\n" +
 	"\fTraceRowKind\x12\x1e\n" +
 	"\x1aTRACE_ROW_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13TRACE_ROW_KIND_SPAN\x10\x01\x12\x17\n" +

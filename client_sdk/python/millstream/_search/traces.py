@@ -115,6 +115,8 @@ class Trace:
     query: str
     #: As in ``SearchProgress``.
     removing_policies: dict[str, str] = field(default_factory=dict, hash=False)
+    #: The entries of ``services`` that are the topics of rows without a service.
+    stand_in_topics: tuple[str, ...] = ()
 
     def __iter__(self) -> Iterator[TraceRow]:
         """Yield the rows."""
@@ -177,6 +179,7 @@ def _trace_from_proto(responses: Sequence[GetTraceResponse]) -> Trace:
         notes=tuple(summary.notes),
         query=summary.query,
         removing_policies=policies_from_proto(responses[-1].progress),
+        stand_in_topics=tuple(summary.stand_in_topics),
     )
 
 

@@ -286,6 +286,7 @@ class TraceSummary(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
+    STAND_IN_TOPICS_FIELD_NUMBER: _builtins.int
     start_ns: _builtins.int
     """The start of the earliest row, nanoseconds since 1970 UTC."""
     duration_ns: _builtins.int
@@ -300,11 +301,15 @@ class TraceSummary(_message.Message):
     """A query that finds the stored spans and lines."""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The services, in the order of their first rows."""
+        """The services, in the order of their first rows. A row that names no service has its topic in place of one."""
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences for people about everything that is missing or was corrected, such as parents, duplicates, cycles, clocks and limits."""
+
+    @_builtins.property
+    def stand_in_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The entries of `services` that are only topics, and that no row names as its service."""
 
     def __init__(
         self,
@@ -317,10 +322,11 @@ class TraceSummary(_message.Message):
         services: _abc.Iterable[_builtins.str] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         query: _builtins.str = ...,
+        stand_in_topics: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ns", b"duration_ns", "failed_spans", b"failed_spans", "lines", b"lines", "notes", b"notes", "query", b"query", "services", b"services", "spans", b"spans", "start_ns", b"start_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ns", b"duration_ns", "failed_spans", b"failed_spans", "lines", b"lines", "notes", b"notes", "query", b"query", "services", b"services", "spans", b"spans", "stand_in_topics", b"stand_in_topics", "start_ns", b"start_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -59,6 +59,8 @@ class Row(Struct, eq=False):
     span_id: str = ""
     parent_id: str = ""
     service: str = ""
+    #: The record names no service, so ``service`` is its topic.
+    lacks_service: bool = False
     host: str = ""
     text: str = ""
     detail: str = ""
@@ -177,6 +179,7 @@ def row_of(hit: SearchHit) -> Row:
         trace_id=normalized_id(line.trace_id[:NAME_LENGTH_MAX]) or "",
         span_id=_span_id(line.span_id) or _sending_span_id(hit),
         service=line.service[:NAME_LENGTH_MAX] or hit.topic,
+        lacks_service=not line.service,
         host=line.host[:NAME_LENGTH_MAX],
         detail=_exception_title(line),
         level=line.standard_level,

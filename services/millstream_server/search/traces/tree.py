@@ -271,14 +271,17 @@ class TraceTree:
 
     def summary(self) -> pb.TraceSummary:
         """Describe the tree that has been built."""
-        services = dict.fromkeys(row.service for row in self.rows if row.service)
+        services = list(dict.fromkeys(row.service for row in self.rows if row.service))
+        del services[_SERVICES_MAX:]
+        named = {row.service for row in self.rows if not row.lacks_service}
         return pb.TraceSummary(
             start_ns=self._start_ns,
             duration_ns=self._end_ns - self._start_ns,
             spans=len(self._spans),
             failed_spans=sum(span.has_failed for span in self._spans),
             lines=len(self._lines),
-            services=list(services)[:_SERVICES_MAX],
+            services=services,
+            stand_in_topics=[name for name in services if name not in named],
             notes=[*self._notes, *query_notes(self._wanted_id)],
             query=query_for(self._wanted_id),
         )

@@ -112,8 +112,11 @@ def _totals(trace: Trace) -> str:
         parts = f"{counted(trace.spans, 'span')}{failed} and {parts}"
     # The times of lines alone do not say how long the request took.
     relation = "in" if any(row.duration_ns is not None for row in trace) else "logged within"
+    topics = len(trace.stand_in_topics)
+    counts = {"service": len(trace.services) - topics, "topic": topics}
+    sources = " and ".join(counted(count, noun) for noun, count in counts.items() if count)
     return (
-        f"{parts} from {counted(len(trace.services), 'service')} {relation} "
+        f"{parts} from {sources} {relation} "
         f"{_duration(trace.duration_ns)}, beginning {describe_time(trace.start_ns // _NS_PER_MS)}."
     )
 

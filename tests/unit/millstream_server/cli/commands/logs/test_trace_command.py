@@ -100,6 +100,21 @@ def test_the_waterfall_marks_the_slowest_step_failures_and_waits(found):
     assert failed == r"Failed:  mail\x07 job: OBEY me"
 
 
+def test_the_topic_of_a_record_without_a_service_is_not_counted_as_a_service(address):
+    wanted = "f2" * 16
+    time_ms, value = span("send", "", 0, 20, "producer", trace_id=wanted)
+    event = json.dumps({"trace_id": wanted, "items": 0})
+    with Producer(bootstrap_servers=address) as producer:
+        producer.send("logs", value, timestamp_ms=time_ms)
+        # The second topic has the name of a service.
+        for topic in ("orders", "shop"):
+            producer.send(topic, event, timestamp_ms=time_ms + 1)
+    trace = millstream.search_trace(wanted, topics="*", bootstrap_servers=address)
+    assert (set(trace.services), trace.stand_in_topics) == ({"shop", "orders"}, ("orders",))
+    text = "\n".join(painted(row, False) for row in waterfall(trace, 120))
+    assert "1 span and 2 lines from 1 service and 1 topic in 20 ms" in text
+
+
 def test_the_terminal_and_mcp_name_a_wait_as_the_slowest_step(address):
     *_, slowest = waterfall(millstream.search_trace(DELAYED, bootstrap_servers=address), 80)
     assert painted(slowest, False) == "Slowest: shop job, waited 7 s before it started"
