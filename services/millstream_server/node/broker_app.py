@@ -82,6 +82,7 @@ from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
 from millstream_server.parsers.trials import Trials, trial_workers
 from millstream_server.policies.broker.feature import BrokerPolicies
 from millstream_server.queues.broker.feature import BrokerQueues
+from millstream_server.records.broker.decoding import decode_in_worker
 from millstream_server.records.broker.servicer import RECORD_SERVICE, RecordServicer
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
@@ -179,6 +180,7 @@ class BrokerApp:
             clock,
         )
         self.search = BrokerSearch(config, search_workers)
+        self.decode_record = partial(decode_in_worker, self.search.workers)
         self._trial_workers = trial_workers()
         self._schema_workers = schema_jobs or schema_workers()
         # A pool of their own, so that searches cannot starve ingestion.

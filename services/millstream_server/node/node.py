@@ -551,6 +551,7 @@ class Node:
                 identity.node_id,
                 cluster_config,
                 local=self._coordinator.calls if self._coordinator is not None else None,
+                decode=self._broker.decode_record if self._broker is not None else None,
                 dial=dial,
             )
             self._queues = QueueFront(

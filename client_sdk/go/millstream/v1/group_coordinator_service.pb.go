@@ -2658,7 +2658,12 @@ type SkippedRecord struct {
 	// Size of the whole key, in bytes.
 	KeySize uint32 `protobuf:"varint,5,opt,name=key_size,json=keySize,proto3" json:"key_size,omitempty"`
 	// Size of the whole value, in bytes.
-	ValueSize     uint32 `protobuf:"varint,6,opt,name=value_size,json=valueSize,proto3" json:"value_size,omitempty"`
+	ValueSize uint32 `protobuf:"varint,6,opt,name=value_size,json=valueSize,proto3" json:"value_size,omitempty"`
+	// Set if the key names a schema. A preview is more important than its decoding, so this is also unset if the node has failed to decode
+	// the record within a few seconds.
+	DecodedKey *DecodedExcerpt `protobuf:"bytes,7,opt,name=decoded_key,json=decodedKey,proto3" json:"decoded_key,omitempty"`
+	// The same for the value.
+	DecodedValue  *DecodedExcerpt `protobuf:"bytes,8,opt,name=decoded_value,json=decodedValue,proto3" json:"decoded_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2735,6 +2740,84 @@ func (x *SkippedRecord) GetValueSize() uint32 {
 	return 0
 }
 
+func (x *SkippedRecord) GetDecodedKey() *DecodedExcerpt {
+	if x != nil {
+		return x.DecodedKey
+	}
+	return nil
+}
+
+func (x *SkippedRecord) GetDecodedValue() *DecodedExcerpt {
+	if x != nil {
+		return x.DecodedValue
+	}
+	return nil
+}
+
+// The beginning of a `DecodedData`. It is a message of its own, so that consumers need not load the messages for searches.
+type DecodedExcerpt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first 256 characters of the content as JSON. Empty if there is a problem.
+	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// The id of the schema, or zero if the record names an unknown GUID.
+	SchemaId uint32 `protobuf:"varint,2,opt,name=schema_id,json=schemaId,proto3" json:"schema_id,omitempty"`
+	// Why the bytes cannot be decoded.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecodedExcerpt) Reset() {
+	*x = DecodedExcerpt{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecodedExcerpt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecodedExcerpt) ProtoMessage() {}
+
+func (x *DecodedExcerpt) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecodedExcerpt.ProtoReflect.Descriptor instead.
+func (*DecodedExcerpt) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *DecodedExcerpt) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *DecodedExcerpt) GetSchemaId() uint32 {
+	if x != nil {
+		return x.SchemaId
+	}
+	return 0
+}
+
+func (x *DecodedExcerpt) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // Offsets to delete.
 type DeleteOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2748,7 +2831,7 @@ type DeleteOffsetsRequest struct {
 
 func (x *DeleteOffsetsRequest) Reset() {
 	*x = DeleteOffsetsRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2760,7 +2843,7 @@ func (x *DeleteOffsetsRequest) String() string {
 func (*DeleteOffsetsRequest) ProtoMessage() {}
 
 func (x *DeleteOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2773,7 +2856,7 @@ func (x *DeleteOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{31}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteOffsetsRequest) GetGroupId() string {
@@ -2799,7 +2882,7 @@ type DeleteOffsetsResponse struct {
 
 func (x *DeleteOffsetsResponse) Reset() {
 	*x = DeleteOffsetsResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2894,7 @@ func (x *DeleteOffsetsResponse) String() string {
 func (*DeleteOffsetsResponse) ProtoMessage() {}
 
 func (x *DeleteOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2907,7 @@ func (x *DeleteOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{33}
 }
 
 // Requests a page of groups.
@@ -2842,7 +2925,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2937,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2950,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{33}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListGroupsRequest) GetStates() []GroupState {
@@ -2904,7 +2987,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +2999,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3012,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{34}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupSummary {
@@ -2961,7 +3044,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3056,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3069,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{35}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GroupSummary) GetGroupId() string {
@@ -3021,7 +3104,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3033,7 +3116,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3046,7 +3129,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{36}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DescribeGroupRequest) GetGroupId() string {
@@ -3081,7 +3164,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3176,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3189,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{37}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() string {
@@ -3186,7 +3269,7 @@ type GroupChange struct {
 
 func (x *GroupChange) Reset() {
 	*x = GroupChange{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[38]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3198,7 +3281,7 @@ func (x *GroupChange) String() string {
 func (*GroupChange) ProtoMessage() {}
 
 func (x *GroupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[38]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3211,7 +3294,7 @@ func (x *GroupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupChange.ProtoReflect.Descriptor instead.
 func (*GroupChange) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{38}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GroupChange) GetTimestampMs() int64 {
@@ -3281,7 +3364,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[39]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3293,7 +3376,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[39]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3306,7 +3389,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{39}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -3381,7 +3464,7 @@ type DescribeLagRequest struct {
 
 func (x *DescribeLagRequest) Reset() {
 	*x = DescribeLagRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[40]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3393,7 +3476,7 @@ func (x *DescribeLagRequest) String() string {
 func (*DescribeLagRequest) ProtoMessage() {}
 
 func (x *DescribeLagRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[40]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3406,7 +3489,7 @@ func (x *DescribeLagRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLagRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLagRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{40}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DescribeLagRequest) GetGroupIds() []string {
@@ -3445,7 +3528,7 @@ type DescribeLagResponse struct {
 
 func (x *DescribeLagResponse) Reset() {
 	*x = DescribeLagResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[41]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3540,7 @@ func (x *DescribeLagResponse) String() string {
 func (*DescribeLagResponse) ProtoMessage() {}
 
 func (x *DescribeLagResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[41]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3553,7 @@ func (x *DescribeLagResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLagResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLagResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{41}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DescribeLagResponse) GetGroups() []*GroupLag {
@@ -3535,7 +3618,7 @@ type GroupLag struct {
 
 func (x *GroupLag) Reset() {
 	*x = GroupLag{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[42]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3630,7 @@ func (x *GroupLag) String() string {
 func (*GroupLag) ProtoMessage() {}
 
 func (x *GroupLag) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[42]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3643,7 @@ func (x *GroupLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLag.ProtoReflect.Descriptor instead.
 func (*GroupLag) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{42}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GroupLag) GetGroupId() string {
@@ -3697,7 +3780,7 @@ type PartitionLag struct {
 
 func (x *PartitionLag) Reset() {
 	*x = PartitionLag{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[43]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3792,7 @@ func (x *PartitionLag) String() string {
 func (*PartitionLag) ProtoMessage() {}
 
 func (x *PartitionLag) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[43]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3805,7 @@ func (x *PartitionLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionLag.ProtoReflect.Descriptor instead.
 func (*PartitionLag) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{43}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PartitionLag) GetTopic() string {
@@ -3820,7 +3903,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[44]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3832,7 +3915,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[44]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3845,7 +3928,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{44}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DeleteGroupRequest) GetGroupId() string {
@@ -3864,7 +3947,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[45]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3876,7 +3959,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[45]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3889,7 +3972,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{45}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{46}
 }
 
 var File_millstream_v1_group_coordinator_service_proto protoreflect.FileDescriptor
@@ -4086,7 +4169,7 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x0ecopied_records\x18\x05 \x01(\rR\rcopiedRecords\x12*\n" +
 	"\x11is_content_hidden\x18\x06 \x01(\bR\x0fisContentHidden\x12\x1a\n" +
 	"\bproblems\x18\a \x03(\tR\bproblemsB\x10\n" +
-	"\x0e_resume_offset\"\xde\x01\n" +
+	"\x0e_resume_offset\"\xe2\x02\n" +
 	"\rSkippedRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12&\n" +
 	"\ftimestamp_ms\x18\x02 \x01(\x03H\x00R\vtimestampMs\x88\x01\x01\x12\x15\n" +
@@ -4094,10 +4177,17 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fH\x02R\x05value\x88\x01\x01\x12\x19\n" +
 	"\bkey_size\x18\x05 \x01(\rR\akeySize\x12\x1d\n" +
 	"\n" +
-	"value_size\x18\x06 \x01(\rR\tvalueSizeB\x0f\n" +
+	"value_size\x18\x06 \x01(\rR\tvalueSize\x12>\n" +
+	"\vdecoded_key\x18\a \x01(\v2\x1d.millstream.v1.DecodedExcerptR\n" +
+	"decodedKey\x12B\n" +
+	"\rdecoded_value\x18\b \x01(\v2\x1d.millstream.v1.DecodedExcerptR\fdecodedValueB\x0f\n" +
 	"\r_timestamp_msB\x06\n" +
 	"\x04_keyB\b\n" +
-	"\x06_value\"q\n" +
+	"\x06_value\"[\n" +
+	"\x0eDecodedExcerpt\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x12\x1b\n" +
+	"\tschema_id\x18\x02 \x01(\rR\bschemaId\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"q\n" +
 	"\x14DeleteOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12>\n" +
 	"\n" +
@@ -4258,7 +4348,7 @@ func file_millstream_v1_group_coordinator_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_group_coordinator_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_millstream_v1_group_coordinator_service_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_millstream_v1_group_coordinator_service_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_millstream_v1_group_coordinator_service_proto_goTypes = []any{
 	(AssignmentReason)(0),                    // 0: millstream.v1.AssignmentReason
 	(GroupState)(0),                          // 1: millstream.v1.GroupState
@@ -4294,25 +4384,26 @@ var file_millstream_v1_group_coordinator_service_proto_goTypes = []any{
 	(*SkipRecordRequest)(nil),                // 31: millstream.v1.SkipRecordRequest
 	(*SkipRecordResponse)(nil),               // 32: millstream.v1.SkipRecordResponse
 	(*SkippedRecord)(nil),                    // 33: millstream.v1.SkippedRecord
-	(*DeleteOffsetsRequest)(nil),             // 34: millstream.v1.DeleteOffsetsRequest
-	(*DeleteOffsetsResponse)(nil),            // 35: millstream.v1.DeleteOffsetsResponse
-	(*ListGroupsRequest)(nil),                // 36: millstream.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),               // 37: millstream.v1.ListGroupsResponse
-	(*GroupSummary)(nil),                     // 38: millstream.v1.GroupSummary
-	(*DescribeGroupRequest)(nil),             // 39: millstream.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),            // 40: millstream.v1.DescribeGroupResponse
-	(*GroupChange)(nil),                      // 41: millstream.v1.GroupChange
-	(*GroupMember)(nil),                      // 42: millstream.v1.GroupMember
-	(*DescribeLagRequest)(nil),               // 43: millstream.v1.DescribeLagRequest
-	(*DescribeLagResponse)(nil),              // 44: millstream.v1.DescribeLagResponse
-	(*GroupLag)(nil),                         // 45: millstream.v1.GroupLag
-	(*PartitionLag)(nil),                     // 46: millstream.v1.PartitionLag
-	(*DeleteGroupRequest)(nil),               // 47: millstream.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),              // 48: millstream.v1.DeleteGroupResponse
-	(ErrorReason)(0),                         // 49: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                         // 50: millstream.v1.RetryAdvice
-	(*ProducerEpoch)(nil),                    // 51: millstream.v1.ProducerEpoch
-	(*Position)(nil),                         // 52: millstream.v1.Position
+	(*DecodedExcerpt)(nil),                   // 34: millstream.v1.DecodedExcerpt
+	(*DeleteOffsetsRequest)(nil),             // 35: millstream.v1.DeleteOffsetsRequest
+	(*DeleteOffsetsResponse)(nil),            // 36: millstream.v1.DeleteOffsetsResponse
+	(*ListGroupsRequest)(nil),                // 37: millstream.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),               // 38: millstream.v1.ListGroupsResponse
+	(*GroupSummary)(nil),                     // 39: millstream.v1.GroupSummary
+	(*DescribeGroupRequest)(nil),             // 40: millstream.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),            // 41: millstream.v1.DescribeGroupResponse
+	(*GroupChange)(nil),                      // 42: millstream.v1.GroupChange
+	(*GroupMember)(nil),                      // 43: millstream.v1.GroupMember
+	(*DescribeLagRequest)(nil),               // 44: millstream.v1.DescribeLagRequest
+	(*DescribeLagResponse)(nil),              // 45: millstream.v1.DescribeLagResponse
+	(*GroupLag)(nil),                         // 46: millstream.v1.GroupLag
+	(*PartitionLag)(nil),                     // 47: millstream.v1.PartitionLag
+	(*DeleteGroupRequest)(nil),               // 48: millstream.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),              // 49: millstream.v1.DeleteGroupResponse
+	(ErrorReason)(0),                         // 50: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                         // 51: millstream.v1.RetryAdvice
+	(*ProducerEpoch)(nil),                    // 52: millstream.v1.ProducerEpoch
+	(*Position)(nil),                         // 53: millstream.v1.Position
 }
 var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	5,  // 0: millstream.v1.SessionRequest.join:type_name -> millstream.v1.Join
@@ -4332,8 +4423,8 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	16, // 14: millstream.v1.SessionCommit.offsets:type_name -> millstream.v1.OffsetCommit
 	17, // 15: millstream.v1.SessionCommitResult.results:type_name -> millstream.v1.OffsetCommitResult
 	15, // 16: millstream.v1.OffsetCommit.ranges:type_name -> millstream.v1.OffsetRange
-	49, // 17: millstream.v1.OffsetCommitResult.error:type_name -> millstream.v1.ErrorReason
-	50, // 18: millstream.v1.OffsetCommitResult.retry:type_name -> millstream.v1.RetryAdvice
+	50, // 17: millstream.v1.OffsetCommitResult.error:type_name -> millstream.v1.ErrorReason
+	51, // 18: millstream.v1.OffsetCommitResult.retry:type_name -> millstream.v1.RetryAdvice
 	6,  // 19: millstream.v1.FetchOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
 	20, // 20: millstream.v1.FetchOffsetsResponse.offsets:type_name -> millstream.v1.CommittedOffset
 	15, // 21: millstream.v1.CommittedOffset.ranges:type_name -> millstream.v1.OffsetRange
@@ -4341,12 +4432,12 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	6,  // 23: millstream.v1.CommitOffsetsRequest.renewed:type_name -> millstream.v1.TopicPartitions
 	17, // 24: millstream.v1.CommitOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
 	16, // 25: millstream.v1.CommitTransactionOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	51, // 26: millstream.v1.CommitTransactionOffsetsRequest.producer:type_name -> millstream.v1.ProducerEpoch
+	52, // 26: millstream.v1.CommitTransactionOffsetsRequest.producer:type_name -> millstream.v1.ProducerEpoch
 	17, // 27: millstream.v1.CommitTransactionOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
 	16, // 28: millstream.v1.ResetOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	52, // 29: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
+	53, // 29: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
 	17, // 30: millstream.v1.ResetOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
-	52, // 31: millstream.v1.ResetPartitionRequest.to:type_name -> millstream.v1.Position
+	53, // 31: millstream.v1.ResetPartitionRequest.to:type_name -> millstream.v1.Position
 	27, // 32: millstream.v1.ResetPartitionRequest.expected:type_name -> millstream.v1.ExpectedOffset
 	27, // 33: millstream.v1.ResetPartitionResponse.committed:type_name -> millstream.v1.ExpectedOffset
 	30, // 34: millstream.v1.ResetPartitionResponse.fenced_members:type_name -> millstream.v1.FencedMember
@@ -4355,53 +4446,55 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	29, // 37: millstream.v1.SkipRecordResponse.reset:type_name -> millstream.v1.ResetPartitionResponse
 	33, // 38: millstream.v1.SkipRecordResponse.earlier_records:type_name -> millstream.v1.SkippedRecord
 	33, // 39: millstream.v1.SkipRecordResponse.record:type_name -> millstream.v1.SkippedRecord
-	6,  // 40: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
-	1,  // 41: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
-	38, // 42: millstream.v1.ListGroupsResponse.groups:type_name -> millstream.v1.GroupSummary
-	1,  // 43: millstream.v1.GroupSummary.state:type_name -> millstream.v1.GroupState
-	1,  // 44: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
-	42, // 45: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
-	41, // 46: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
-	6,  // 47: millstream.v1.DescribeGroupResponse.pending_offsets:type_name -> millstream.v1.TopicPartitions
-	0,  // 48: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
-	6,  // 49: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
-	6,  // 50: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
-	45, // 51: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
-	1,  // 52: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
-	46, // 53: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
-	2,  // 54: millstream.v1.GroupLag.status:type_name -> millstream.v1.ConsumptionStatus
-	46, // 55: millstream.v1.GroupLag.worst_partition:type_name -> millstream.v1.PartitionLag
-	46, // 56: millstream.v1.GroupLag.uncommitted_partitions:type_name -> millstream.v1.PartitionLag
-	2,  // 57: millstream.v1.PartitionLag.status:type_name -> millstream.v1.ConsumptionStatus
-	3,  // 58: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
-	18, // 59: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
-	21, // 60: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
-	23, // 61: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
-	25, // 62: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
-	28, // 63: millstream.v1.GroupCoordinatorService.ResetPartition:input_type -> millstream.v1.ResetPartitionRequest
-	31, // 64: millstream.v1.GroupCoordinatorService.SkipRecord:input_type -> millstream.v1.SkipRecordRequest
-	34, // 65: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
-	36, // 66: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
-	39, // 67: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
-	43, // 68: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
-	47, // 69: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
-	4,  // 70: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
-	19, // 71: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
-	22, // 72: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
-	24, // 73: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
-	26, // 74: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
-	29, // 75: millstream.v1.GroupCoordinatorService.ResetPartition:output_type -> millstream.v1.ResetPartitionResponse
-	32, // 76: millstream.v1.GroupCoordinatorService.SkipRecord:output_type -> millstream.v1.SkipRecordResponse
-	35, // 77: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
-	37, // 78: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
-	40, // 79: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
-	44, // 80: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
-	48, // 81: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
-	70, // [70:82] is the sub-list for method output_type
-	58, // [58:70] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	34, // 40: millstream.v1.SkippedRecord.decoded_key:type_name -> millstream.v1.DecodedExcerpt
+	34, // 41: millstream.v1.SkippedRecord.decoded_value:type_name -> millstream.v1.DecodedExcerpt
+	6,  // 42: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
+	1,  // 43: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
+	39, // 44: millstream.v1.ListGroupsResponse.groups:type_name -> millstream.v1.GroupSummary
+	1,  // 45: millstream.v1.GroupSummary.state:type_name -> millstream.v1.GroupState
+	1,  // 46: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
+	43, // 47: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
+	42, // 48: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
+	6,  // 49: millstream.v1.DescribeGroupResponse.pending_offsets:type_name -> millstream.v1.TopicPartitions
+	0,  // 50: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
+	6,  // 51: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
+	6,  // 52: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
+	46, // 53: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
+	1,  // 54: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
+	47, // 55: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
+	2,  // 56: millstream.v1.GroupLag.status:type_name -> millstream.v1.ConsumptionStatus
+	47, // 57: millstream.v1.GroupLag.worst_partition:type_name -> millstream.v1.PartitionLag
+	47, // 58: millstream.v1.GroupLag.uncommitted_partitions:type_name -> millstream.v1.PartitionLag
+	2,  // 59: millstream.v1.PartitionLag.status:type_name -> millstream.v1.ConsumptionStatus
+	3,  // 60: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
+	18, // 61: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
+	21, // 62: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
+	23, // 63: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
+	25, // 64: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
+	28, // 65: millstream.v1.GroupCoordinatorService.ResetPartition:input_type -> millstream.v1.ResetPartitionRequest
+	31, // 66: millstream.v1.GroupCoordinatorService.SkipRecord:input_type -> millstream.v1.SkipRecordRequest
+	35, // 67: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
+	37, // 68: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
+	40, // 69: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
+	44, // 70: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
+	48, // 71: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
+	4,  // 72: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
+	19, // 73: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
+	22, // 74: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
+	24, // 75: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
+	26, // 76: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
+	29, // 77: millstream.v1.GroupCoordinatorService.ResetPartition:output_type -> millstream.v1.ResetPartitionResponse
+	32, // 78: millstream.v1.GroupCoordinatorService.SkipRecord:output_type -> millstream.v1.SkipRecordResponse
+	36, // 79: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
+	38, // 80: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
+	41, // 81: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
+	45, // 82: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
+	49, // 83: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
+	72, // [72:84] is the sub-list for method output_type
+	60, // [60:72] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_group_coordinator_service_proto_init() }
@@ -4433,15 +4526,15 @@ func file_millstream_v1_group_coordinator_service_proto_init() {
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[28].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[29].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[30].OneofWrappers = []any{}
-	file_millstream_v1_group_coordinator_service_proto_msgTypes[42].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[43].OneofWrappers = []any{}
+	file_millstream_v1_group_coordinator_service_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_group_coordinator_service_proto_rawDesc), len(file_millstream_v1_group_coordinator_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,6 +1,10 @@
 """The results of skipping a record, and of resetting one partition."""
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from millstream._search.results import DecodedData
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +45,9 @@ class SkippedRecord:
     #: The sizes of the whole key and value, in bytes.
     key_size: int
     value_size: int
+    #: Set for a key or value that names a schema, with the first 256 characters of its text.
+    decoded_key: "DecodedData | None" = None
+    decoded_value: "DecodedData | None" = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from millstream._admin.offsets import position_of
 from millstream._admin.operation import Operation
@@ -20,6 +20,9 @@ from millstream._client.offsets import TopicPartition
 from millstream._errors import InvalidRequestError
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import Position
+
+if TYPE_CHECKING:
+    from millstream._search.results import DecodedData
 
 _OFFSET_MAX = (1 << 63) - 1
 _PARTITION_MAX = (1 << 31) - 1
@@ -163,4 +166,12 @@ def _record(record: pb.SkippedRecord) -> SkippedRecord:
         record.value if record.HasField("value") else None,
         record.key_size,
         record.value_size,
+        _decoded(record.decoded_key) if record.HasField("decoded_key") else None,
+        _decoded(record.decoded_value) if record.HasField("decoded_value") else None,
     )
+
+
+def _decoded(excerpt: pb.DecodedExcerpt) -> "DecodedData":
+    from millstream._search.results import decoded_from_proto  # Loads the messages for searches.
+
+    return decoded_from_proto(excerpt)

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from millstream._errors.status import code_of
 from millstream._fetch.records import Headers
@@ -16,6 +16,9 @@ from millstream._search.core_fields import (
 )
 from millstream._search.fallback import parse_core_fields
 from millstream.v1 import search_service_pb2 as pb
+
+if TYPE_CHECKING:
+    from millstream.v1.group_coordinator_service_pb2 import DecodedExcerpt
 
 
 class DecodedData(NamedTuple):
@@ -226,9 +229,9 @@ def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
         tuple(hit.matches),
     )
     if hit.HasField("decoded_key"):
-        converted.decoded_key = _decoded_from_proto(hit.decoded_key)
+        converted.decoded_key = decoded_from_proto(hit.decoded_key)
     if hit.HasField("decoded_value"):
-        converted.decoded_value = _decoded_from_proto(hit.decoded_value)
+        converted.decoded_value = decoded_from_proto(hit.decoded_value)
     if hit.is_event:
         converted.is_event = True
     if hit.fields:
@@ -236,7 +239,8 @@ def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
     return attach_line(converted, hit.line) if hit.HasField("line") else converted
 
 
-def _decoded_from_proto(data: pb.DecodedData) -> DecodedData:
+def decoded_from_proto(data: "pb.DecodedData | DecodedExcerpt") -> DecodedData:
+    """Convert a decoded key or value, or its beginning."""
     return DecodedData(None if data.problem else data.text, data.schema_id, data.problem)
 
 

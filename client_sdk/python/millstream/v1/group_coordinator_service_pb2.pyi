@@ -1366,6 +1366,8 @@ class SkippedRecord(_message.Message):
     VALUE_FIELD_NUMBER: _builtins.int
     KEY_SIZE_FIELD_NUMBER: _builtins.int
     VALUE_SIZE_FIELD_NUMBER: _builtins.int
+    DECODED_KEY_FIELD_NUMBER: _builtins.int
+    DECODED_VALUE_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     """Offset of the record."""
     timestamp_ms: _builtins.int
@@ -1378,6 +1380,16 @@ class SkippedRecord(_message.Message):
     """Size of the whole key, in bytes."""
     value_size: _builtins.int
     """Size of the whole value, in bytes."""
+    @_builtins.property
+    def decoded_key(self) -> Global___DecodedExcerpt:
+        """Set if the key names a schema. A preview is more important than its decoding, so this is also unset if the node has failed to decode
+        the record within a few seconds.
+        """
+
+    @_builtins.property
+    def decoded_value(self) -> Global___DecodedExcerpt:
+        """The same for the value."""
+
     def __init__(
         self,
         *,
@@ -1387,10 +1399,12 @@ class SkippedRecord(_message.Message):
         value: _builtins.bytes | None = ...,
         key_size: _builtins.int = ...,
         value_size: _builtins.int = ...,
+        decoded_key: Global___DecodedExcerpt | None = ...,
+        decoded_value: Global___DecodedExcerpt | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "_timestamp_ms", b"_timestamp_ms", "_value", b"_value", "key", b"key", "timestamp_ms", b"timestamp_ms", "value", b"value"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "_timestamp_ms", b"_timestamp_ms", "_value", b"_value", "decoded_key", b"decoded_key", "decoded_value", b"decoded_value", "key", b"key", "timestamp_ms", b"timestamp_ms", "value", b"value"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "_timestamp_ms", b"_timestamp_ms", "_value", b"_value", "key", b"key", "key_size", b"key_size", "offset", b"offset", "timestamp_ms", b"timestamp_ms", "value", b"value", "value_size", b"value_size"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "_timestamp_ms", b"_timestamp_ms", "_value", b"_value", "decoded_key", b"decoded_key", "decoded_value", b"decoded_value", "key", b"key", "key_size", b"key_size", "offset", b"offset", "timestamp_ms", b"timestamp_ms", "value", b"value", "value_size", b"value_size"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__key: _TypeAlias = _typing.Literal["key"]  # noqa: Y015
     _WhichOneofArgType__key: _TypeAlias = _typing.Literal["_key", b"_key"]  # noqa: Y015
@@ -1406,6 +1420,36 @@ class SkippedRecord(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__value) -> _WhichOneofReturnType__value | None: ...
 
 Global___SkippedRecord: _TypeAlias = SkippedRecord  # noqa: Y015
+
+@_typing.final
+class DecodedExcerpt(_message.Message):
+    """The beginning of a `DecodedData`. It is a message of its own, so that consumers need not load the messages for searches."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: _builtins.int
+    SCHEMA_ID_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    text: _builtins.str
+    """The first 256 characters of the content as JSON. Empty if there is a problem."""
+    schema_id: _builtins.int
+    """The id of the schema, or zero if the record names an unknown GUID."""
+    problem: _builtins.str
+    """Why the bytes cannot be decoded."""
+    def __init__(
+        self,
+        *,
+        text: _builtins.str = ...,
+        schema_id: _builtins.int = ...,
+        problem: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["problem", b"problem", "schema_id", b"schema_id", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DecodedExcerpt: _TypeAlias = DecodedExcerpt  # noqa: Y015
 
 @_typing.final
 class DeleteOffsetsRequest(_message.Message):

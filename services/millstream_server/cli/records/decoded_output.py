@@ -19,6 +19,7 @@ DECODED_MEMBERS = frozenset(
     for part in ("key", "value")
     for name in (f"decoded{part.title()}", f"{part}SchemaId", f"{part}Problem")
 )
+_CELL_CHARACTERS_MAX = 60
 
 
 def readable(data: bytes | None, decoded: "DecodedData | None") -> bytes | None:
@@ -29,6 +30,15 @@ def readable(data: bytes | None, decoded: "DecodedData | None") -> bytes | None:
     if decoded.text is not None:
         return decoded.text.encode()
     return f"{problem_label(decoded)} {(data or b'').hex()}".encode()
+
+
+def table_cell(data: bytes | None, decoded: "DecodedData | None") -> str | None:
+    """Return the beginning of a readable key or value, or None for null."""
+    shown = readable(data, decoded)
+    if shown is None:
+        return None
+    text = shown.decode(errors="backslashreplace")
+    return text if len(text) <= _CELL_CHARACTERS_MAX else text[: _CELL_CHARACTERS_MAX - 1] + "…"
 
 
 def identifying_key(hit: "SearchHit") -> bytes | None:

@@ -29,6 +29,7 @@ from millstream_server.cluster.coordinators import (
 from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD
 from millstream_server.cluster.groups.lag_collection import collect_lag
 from millstream_server.cluster.groups.router import CoordinatorRouter
+from millstream_server.cluster.groups.skip_previews import DecodeRecord
 from millstream_server.cluster.groups.skipping import RecordSkips
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.listener_addresses import grpc_address
@@ -93,16 +94,18 @@ class GroupFront:
         config: ClusterConfig,
         *,
         local: LocalCoordinator | None,
+        decode: DecodeRecord | None = None,
         dial: Dial = dial_plaintext,
         relays_max: int = _RELAYS_MAX,
     ) -> None:
-        """``local`` is None on a broker that is not a coordinator."""
+        """``local`` is None on a broker that is not a coordinator, and ``decode`` on a coordinator
+        that is not a broker."""
         self._plane = plane
         self._node_id = node_id
         self._config = config
         self._local = local
         self._router = CoordinatorRouter(plane, node_id, config, dial)
-        self._skips = RecordSkips(plane, self._router, config, self._reset_for_skip)
+        self._skips = RecordSkips(plane, self._router, config, self._reset_for_skip, decode)
         self._relays_max = relays_max
         # Calls to coordinators for the forwarded member streams, and the tasks that forward their
         # messages.

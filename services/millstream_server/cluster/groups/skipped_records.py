@@ -1,4 +1,4 @@
-"""Builds the previews and the dead letters of the records that a skip passes over. No I/O."""
+"""Builds the dead letters of the records that a skip passes over. No I/O."""
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -8,7 +8,6 @@ from millstream.record.dead_letters import FailedRecord
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 
-_PREVIEW_BYTES = 256
 # Far below request.max.bytes. Only a single larger record exceeds it.
 _PUBLISH_BYTES = 512 * 1024
 # The number of attempts in a dead letter, which only the consumer could know.
@@ -22,20 +21,6 @@ def first_unprocessed(offset: int, done: Sequence[pb.OffsetRange]) -> int:
     ascending and do not touch."""
     index = bisect_right(done, offset, key=attrgetter("begin"))
     return max(offset, done[index - 1].end) if index else offset
-
-
-def previewed(record: broker_pb.SubscribedRecord, *, hides_content: bool) -> pb.SkippedRecord:
-    """Return the entry of a record in a preview."""
-    if hides_content:
-        return pb.SkippedRecord(offset=record.offset)
-    return pb.SkippedRecord(
-        offset=record.offset,
-        timestamp_ms=record.timestamp_ms,
-        key=record.key[:_PREVIEW_BYTES] if record.HasField("key") else None,
-        value=record.value[:_PREVIEW_BYTES] if record.HasField("value") else None,
-        key_size=len(record.key),
-        value_size=len(record.value),
-    )
 
 
 def dead_letter(

@@ -22,10 +22,10 @@ from millstream_server.cluster.dead_letter_topics import (
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.groups.partition_client import PartitionClient, ReadRecords
 from millstream_server.cluster.groups.router import CoordinatorRouter
+from millstream_server.cluster.groups.skip_previews import DecodeRecord, previewed
 from millstream_server.cluster.groups.skipped_records import (
     dead_letter,
     first_unprocessed,
-    previewed,
     publish_requests,
 )
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -51,11 +51,13 @@ class RecordSkips:
         router: CoordinatorRouter,
         config: ClusterConfig,
         reset_partition: ResetPartition,
+        decode: DecodeRecord | None,
     ) -> None:
         self._plane = plane
         self._router = router
         self._config = config
         self._reset_partition = reset_partition
+        self._decode = decode
         self._images = FreshImages(plane)
 
     async def skip(self, request: pb.SkipRecordRequest, caller: Caller) -> pb.SkipRecordResponse:
@@ -81,12 +83,13 @@ class RecordSkips:
         earlier = range(max(waiting.start, request.resume_offset), record.offset)
         if request.validate_only:
             found = await _read_unprocessed(log, earlier, reset.ranges, _LISTED_RECORDS, reader)
+            entries = await previewed(
+                [*found.records, record], self._decode, hides_content=not may_read
+            )
             return pb.SkipRecordResponse(
                 reset=reset,
-                earlier_records=[
-                    previewed(each, hides_content=not may_read) for each in found.records
-                ],
-                record=previewed(record, hides_content=not may_read),
+                earlier_records=entries[:-1],
+                record=entries[-1],
                 resume_offset=found.resume_offset,
                 is_content_hidden=not may_read,
                 problems=self._problems(request, caller),

@@ -18,6 +18,7 @@ from millstream_server.cli.invocation.failures import CommandError, UsageError, 
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.records.decoded_output import table_cell
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -32,7 +33,6 @@ _COLUMNS = (
     Column("value", "value"),
     Column("value bytes", "valueSize", right=True, wide=True),
 )
-_CHARACTERS_MAX = 60
 
 
 def skip(
@@ -222,17 +222,10 @@ def _row(record: "SkippedRecord") -> dict[str, Any]:
     return {
         "offset": record.offset,
         "time": None if timestamp_ms is None else format_timestamp(timestamp_ms)[:19] + "Z",
-        "key": _shortened(record.key),
-        "value": _shortened(record.value),
+        "key": table_cell(record.key, record.decoded_key),
+        "value": table_cell(record.value, record.decoded_value),
         "valueSize": record.value_size,
     }
-
-
-def _shortened(data: bytes | None) -> str | None:
-    if data is None:
-        return None
-    text = data.decode(errors="backslashreplace")
-    return text if len(text) <= _CHARACTERS_MAX else text[: _CHARACTERS_MAX - 1] + "…"
 
 
 def _show_result(

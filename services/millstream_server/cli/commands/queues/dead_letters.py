@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.queues.arguments import QUEUE, SOURCE_TOPIC
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.records.decoded_output import table_cell
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -23,14 +25,13 @@ _LETTER_COLUMNS = (
     Column("time", "time", wraps=False),
     Column("original", "original"),
     Column("attempts", "attempts", right=True),
-    Column("error", "shortError"),
-    Column("value", "shortValue"),
+    Column("error", "error"),
+    Column("value", "value"),
     Column("key", "key", wide=True),
     Column("dead letter", "place", wide=True),
 )
 _RETRY_COLUMNS = (Column("topic", "topic"), Column("dead letters", "count", right=True))
 _ERROR_CHARACTERS_MAX = 200
-_VALUE_CHARACTERS_MAX = 60
 
 
 def show(
@@ -46,8 +47,9 @@ def show(
 ) -> None:
     """Show the waiting dead letters of a queue with their errors.
 
-    The table shortens errors and values, and `--format json` does not. It also has the headers.
-    To read binary values, use `millstream consume` on the dead-letter topic.
+    The table decodes data with a schema, and shortens errors, keys and values. `--format json` does
+    neither, and also has the headers. To read binary values, use `millstream consume` on the
+    dead-letter topic.
     """
     with invocation.admin() as admin, _with_advice(group, topic):
         queue = admin.describe_queue(group)
@@ -58,11 +60,13 @@ def show(
         )
     if not letters:
         _check_topic(queue, topic)
-    documents = [_document(letter) for letter in letters[: number or None]]
-    rows = list(map(_row, documents))
-    invocation.output.show(documents, Table(_LETTER_COLUMNS, rows, empty="No dead letters."))
-    if len(letters) > len(documents):
-        invocation.output.note("there are more dead letters: -n 0 shows all")
+    output, shown = invocation.output, letters[: number or None]
+    with RecordDecoder(invocation.admin, output.warn) as decoder:
+        rows = [_row(letter, decoder) for letter in shown] if output.prints_tables else []
+    documents = [_document(letter) for letter in shown]
+    output.show(documents, Table(_LETTER_COLUMNS, rows, empty="No dead letters."))
+    if len(letters) > len(shown):
+        output.note("there are more dead letters: -n 0 shows all")
 
 
 def _warn_of_missing_topics(invocation: Invocation, queue: "QueueInfo", source: str | None) -> None:
@@ -128,17 +132,19 @@ def _document(letter: "DeadLetter") -> dict[str, Any]:
     }
 
 
-def _row(found: dict[str, Any]) -> dict[str, Any]:
-    def short(text: str, limit: int) -> str:
-        return text if len(text) <= limit else text[: limit - 1] + "…"
-
+def _row(letter: "DeadLetter", decoder: RecordDecoder) -> dict[str, Any]:
+    record, error = letter.record, letter.error
+    decoded_key, decoded_value = decoder.record(record.key, record.value, letter.headers)
+    if len(error) > _ERROR_CHARACTERS_MAX:
+        error = error[: _ERROR_CHARACTERS_MAX - 1] + "…"
     return {
-        **found,
-        "time": format_timestamp(found["timestampMs"])[:19] + "Z",
-        "original": "{originalTopic}:{originalPartition}@{originalOffset}".format_map(found),
-        "place": "{topic}:{partition}@{offset}".format_map(found),
-        "shortError": short(found["error"], _ERROR_CHARACTERS_MAX),
-        "shortValue": short(found["value"] or "", _VALUE_CHARACTERS_MAX),
+        "time": format_timestamp(record.timestamp_ms)[:19] + "Z",
+        "original": f"{letter.source_topic}:{letter.source_partition}@{letter.source_offset}",
+        "attempts": letter.attempts,
+        "error": error,
+        "value": table_cell(record.value, decoded_value) or "",
+        "key": table_cell(record.key, decoded_key),
+        "place": f"{record.topic}:{record.partition}@{record.offset}",
     }
 
 

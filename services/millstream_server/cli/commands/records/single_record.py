@@ -244,8 +244,10 @@ def resend(
     place = {"topic": copy.topic, "partition": copy.partition, "offset": copy.offset}
     notes = {"readers": document(copy.readers), "warnings": list(copy.warnings)}
     if output.prints_tables:
+        with RecordDecoder(invocation.admin, output.warn) as decoder:
+            decoded = decoder.record(copy.key, copy.value, copy.headers)
         output.line(labelled("to", f"{copy.topic}:{copy.partition}"))
-        for line in content_lines(copy.key, copy.value, copy.headers):
+        for line in content_lines(copy.key, copy.value, copy.headers, *decoded):
             output.line(line)
         output.line("")
     output.show(
