@@ -7,6 +7,7 @@ import tomllib
 
 import pytest
 
+from millstream_server.logs.derived_fields import durations
 from millstream_server.logs.fields.bookkeeping import BOOKKEEPING, SPAN_BOOKKEEPING
 from millstream_server.logs.fields.extraction.members import NESTED
 from millstream_server.logs.fields.traces.spans import SPAN_FILTER
@@ -30,11 +31,13 @@ def test_the_rules_of_the_wheel_include_the_built_files():
     subprocess.run(["git", "ls-files", "--error-unmatch", *FILES], cwd=ROOT, check=True)
 
 
-def test_the_console_has_the_colour_codes_field_names_levels_and_span_filter_of_the_broker():
+def test_the_console_has_the_colour_codes_field_names_levels_units_and_span_filter_of_the_broker():
     tables = {"colour": COLOUR.pattern, "nested": NESTED, "levels": [names[0] for names in LEVELS]}
     tables["spanFilter"] = SPAN_FILTER
     tables["bookkeeping"] = BOOKKEEPING.pattern
     tables["spanBookkeeping"] = SPAN_BOOKKEEPING.pattern
+    tables["unitExponents"] = durations._EXPONENTS
+    tables["impliedUnits"] = durations._IMPLIED_UNITS
     copy = json.loads((SOURCE / "src/logs/model/schema.json").read_text())
     assert copy == json.loads(json.dumps(tables))
 

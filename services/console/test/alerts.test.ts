@@ -1,7 +1,9 @@
-import { AlertKind } from "@millstream/v1/alert_service_pb";
+import { create } from "@bufbuild/protobuf";
+import { AlertKind, AlertRuleSchema } from "@millstream/v1/alert_service_pb";
 import { expect, test } from "vitest";
 import { proposedName } from "../src/alerts/rule/proposed_name";
 import {
+  conditionOf,
   durationInput,
   eventGroupText,
   measureText,
@@ -66,7 +68,18 @@ test.each([
   [AlertKind.HEALTH, 2, "Critical"],
   [AlertKind.THRESHOLD, 2, "2"],
 ])("the value of a rule of kind %s has its unit", (kind, value, text) => {
-  expect(measureText(value, kind).replace(/\s/g, " ")).toBe(text);
+  expect(measureText(value, { kind, statistic: "" }).replace(/\s/g, " ")).toBe(text);
+});
+
+test("a rule on durations has their unit, and its threshold is not rounded", () => {
+  const rule = create(AlertRuleSchema, {
+    kind: AlertKind.THRESHOLD,
+    statistic: "p95(duration_ms)",
+    above: 1234,
+    windowMs: 300_000n,
+  });
+  expect(conditionOf(rule)).toBe("p95(duration_ms) above 1,234 ms in 5 min");
+  expect(measureText(5191.3, rule)).toBe("5.19 s");
 });
 
 test.each([

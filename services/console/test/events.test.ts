@@ -83,6 +83,20 @@ test.each([
   ["avg(total)", { value: 1234.56789 }, "1,234.57"],
   ["p50(id)", { value: 2 ** 53 }, "≈ 9,007,199,254,740,992"],
   ["sum(total)", {}, "–"],
+  ["p95(total)", { value: 159.19, relativeError: 0.01 }, "≈ 159"],
+  ["p95(total)", { value: 1.5919, relativeError: 0.01 }, "≈ 1.59"],
+  ["p95(@duration_ms)", { value: 159.19, relativeError: 0.01 }, "≈ 159 ms"],
+  ["max(elapsedMillis)", { value: 5191 }, "5.19 s"],
+  ["avg(duration_ms)", { value: 999.7 }, "1 s"],
+  ["min(drift_ms)", { value: -0.25 }, "-250 µs"],
+  ["avg(request_time)", { value: 0.25 }, "250 ms"],
+  ["sum(wait_s)", { value: 3720 }, "1 h 2 min"],
+  ["min(latency_ns)", { value: 40 }, "40 ns"],
+  ["distinct(duration_ms)", { value: 12 }, "12"],
+  ["avg(duration)", { value: 12 }, "12"],
+  ["avg(rows_per_sec)", { value: 12 }, "12"],
+  ["sum(sales_us)", { value: 12 }, "12"],
+  ["max(created_ms)", { value: 1.8e12 }, "1,800,000,000,000"],
 ])("%s of %j is shown as %s", (name, statistic, text) => {
   const group = create(SearchCountSchema, { statistics: [statistic] });
   expect(figureWriter([group], name)(group)).toBe(text);

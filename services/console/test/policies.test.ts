@@ -75,11 +75,11 @@ test.each([
 ])("a parser adds %i and removes %i lines of a policy", (addedLines, removedLines, text) => {
   const effect = { policy: "health", testedLines: 1000, addedLines, removedLines };
   expect(effectText(create(PolicyEffectSchema, effect))).toBe(
-    `The policy health would ${text} of 1,000 recent lines.`,
+    `The policy \`health\` would ${text} of 1,000 recent lines.`,
   );
 });
 
 test("an effect without counts is reported as unknown", () => {
   const effect = create(PolicyEffectSchema, { policy: "health", testedLines: 10 });
-  expect(effectText(effect)).toContain("health may depend on this parser");
+  expect(effectText(effect)).toContain("`health` may depend on this parser");
 });

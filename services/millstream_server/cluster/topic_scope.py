@@ -6,6 +6,7 @@ from typing import Any
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.text.topic_patterns import (
     ALL_TOPICS,
@@ -100,10 +101,10 @@ class Scope:
         if any(self._matches(pattern, topic) for topic in image.topics.values()):
             return []
         readable = f" that {principal} may read" if self._access.enforced else ""
-        listed = ", ".join(self._log_patterns) or "nothing"
+        listed = listed_as_code(self._log_patterns) or "nothing"
         return [
-            f"There is no log topic{readable} yet. {LOG_TOPICS} stands for {listed} "
-            "(the setting log.topics)."
+            f"There is no log topic{readable} yet. {as_code(LOG_TOPICS)} stands for {listed} "
+            "(the setting `log.topics`)."
         ]
 
     def permission_warnings(self, image: Image, reader: str) -> list[str]:

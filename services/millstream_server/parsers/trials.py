@@ -33,6 +33,7 @@ from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.system.worker_pool import WorkerPool
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.service import Searches
 
 _WORKER_MODULE = "millstream_server.parsers.trial.worker"
@@ -93,12 +94,13 @@ class Trials:
         if not request.topics:
             entries = ", ".join(record.parser.topics)
             readable = " that you may read" if caller.access.enforced else ""
-            hints.append(f"No topic{readable} matches {entries} yet.")
+            hints.append(f"No topic{readable} matches {as_code(entries)} yet.")
             return pb.TestParserResponse(warnings=hints)
         selected = Scope(request.topics, log_topics, caller.access).topics(image)
         if of_events := sorted(topic.name for topic in selected if reads_events(topic.configs)):
             hints.append(
-                f"Searches apply no parser to {of_events[0]}, which has search.mode=events."
+                f"Searches apply no parser to {as_code(of_events[0])}, which has "
+                "`search.mode=events`."
             )
         with self._searches.admitted():
             found = await self._find(request, caller)

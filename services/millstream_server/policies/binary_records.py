@@ -9,6 +9,7 @@ from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.policies.rewriting.messages import UNREGISTERED_PART, RuleCount
 from millstream_server.policies.risks import passing_risk, rejecting_risk
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted
 
 _NAMED_PARTS_MAX = 3
@@ -79,7 +80,7 @@ def _texts(
         if count := count_of(own.counts):
             totals[own.policy] += count
     named = totals.most_common(_NAMED_POLICIES_MAX)
-    texts = [f"the policy {name} {risk_of(count)}" for name, count in named]
+    texts = [f"the policy {as_code(name)} {risk_of(count)}" for name, count in named]
     if len(totals) > len(named):
         texts.append(f"{len(totals)} policies match binary records; see `millstream policy list`")
     return texts

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.policies.risks import RECENT_MINUTES, dropping_risk
+from millstream_server.runtime.text.code_spans import as_code
 
 _MINUTE_MS = 60_000
 _NAMED_POLICIES_MAX = 3
@@ -46,7 +47,7 @@ def error_findings(
         if own.counts.recent_error_lines and may_describe(own.topic):
             errors[own.policy] += own.counts.recent_error_lines
     texts = [
-        f"the policy {name} {dropping_risk(error_count)}"
+        f"the policy {as_code(name)} {dropping_risk(error_count)}"
         for name, error_count in errors.most_common(_NAMED_POLICIES_MAX)
     ]
     if len(errors) > len(texts):

@@ -20,6 +20,7 @@ from millstream_server.cluster.unconfirmed_policies import (
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX
 from millstream_server.policies.definitions import condition_of, normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.masked_values import masked_values
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.language.parser import has_trace_id_terms
@@ -49,7 +50,7 @@ def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]
     about = "about " if is_sample else ""
     for counts in emptied[:_NAMED_TOPICS_MAX]:
         figures = f"{about}{share * counts.selected_lines:,.0f} of {counts.tested_lines:,}"
-        yield f"would drop most lines of {counts.topic}: {figures}"
+        yield f"would drop most lines of {as_code(counts.topic)}: {figures}"
     if others := emptied[_NAMED_TOPICS_MAX:]:
         yield f"would also drop most lines of {counted(len(others), 'other topic')}"
     if error_count := sum(counts.selected_error_lines for counts in preview.topics):
@@ -71,7 +72,7 @@ def stored_risks(stored: pb.StoredPolicy) -> Iterator[str]:
     if stored.counts.recent_passed_records:
         yield passing_risk(stored.counts.recent_passed_records)
     if stored.skipped_topics:
-        yield f"skips these compacted topics: {', '.join(stored.skipped_topics)}"
+        yield f"skips these compacted topics: {listed_as_code(stored.skipped_topics)}"
     if any(normalized_regex(regex) != regex for regex in stored.policy.mask.regexes):
         yield (
             "may mask nothing, because a regular expression ends with a line break. To remove the "
@@ -136,15 +137,15 @@ def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]
     """Yield the warnings that need no lines. A user may expect that an edit adds to a mask."""
     kept = _normalized_values(policy.mask)
     if lost := [value for value in _normalized_values(replaced.mask) if value not in kept]:
-        yield f"The policy {policy.name} will no longer mask: {', '.join(lost)}."
+        yield f"The policy {as_code(policy.name)} will no longer mask: {', '.join(lost)}."
     yield from condition_warnings(policy)
     if has_trace_id_terms(condition_of(policy)):
-        yield f"The policy {policy.name} {LITERAL_ID_WARNING}."
+        yield f"The policy {as_code(policy.name)} {LITERAL_ID_WARNING}."
     for field in policy.mask.fields:
         if field.startswith((KEY_PREFIX, WRITTEN_PREFIX)):
             yield (
-                f"A mask takes {field} literally, unlike a query. To mask that field in keys and "
-                f"values, write {field.partition('.')[2]}."
+                f"A mask takes {as_code(field)} literally, unlike a query. To mask that field in "
+                f"keys and values, write {as_code(field.partition('.')[2])}."
             )
     if any("\n" in regex for regex in policy.mask.regexes):
         yield (
@@ -156,11 +157,11 @@ def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]
 def condition_warnings(policy: pb.Policy) -> Iterator[str]:
     """Yield warnings if the condition of a policy may not mean what its author expects."""
     if hint := query_hint(policy.where):
-        yield f"The policy {policy.name} may match the wrong lines. {hint}"
+        yield f"The policy {as_code(policy.name)} may match the wrong lines. {hint}"
     if condition_of(policy) != policy.where:
         yield (
-            f"In the policy {policy.name}, @partition, @offset and @record are a line's own "
-            "fields, because a line has no position before it is stored. Quote the name if you "
+            f"In the policy {as_code(policy.name)}, @partition, @offset and @record are a line's "
+            "own fields, because a line has no position before it is stored. Quote the name if you "
             'mean that field, as in "@offset"=3.'
         )
 

@@ -5,7 +5,7 @@ import { useMay } from "../api/permissions";
 import { useCaller } from "../api/queries";
 import { useRoute } from "../route";
 import { Page, Tabs } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
 import { Acls } from "./acls";
 import { ProviderUsers } from "./provider_users";
 import { Tokens } from "./tokens";

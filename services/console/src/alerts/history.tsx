@@ -5,16 +5,17 @@ import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { alerts } from "../api/clients";
 import { placeId } from "../logs/model/line";
 import { href, setParams, useRoute } from "../route";
-import { escaped } from "../text/escapes";
 import { count } from "../text/numbers";
 import { dateTime } from "../text/times";
 import { Button } from "../ui/button";
 import { Badge, Card, type Tone } from "../ui/layout";
+import { withCode } from "../ui/notices";
 import { Loaded } from "../ui/states";
 import { type Column, Table } from "../ui/table";
 import { watchesLines } from "./kinds";
 import { linesHref, subjectLink } from "./links";
-import { eventGroupText, measureText } from "./wording";
+import { type StoredAlert, useAlerts } from "./queries";
+import { eventGroupText, type Measure, measureText } from "./wording";
 
 const LIMITS = [100, 1_000, 10_000] as const;
 /** A longer list is reloaded less often. */
@@ -37,13 +38,14 @@ export function History({ name = "" }: { name?: string }) {
     placeholderData: keepPreviousData,
     refetchInterval: limit * REFRESH_MS_PER_EVENT,
   });
+  const stored = useAlerts(name).data ?? [];
   const columns: Column<AlertEvent>[] = [
     { title: "Time", cell: ({ timeMs }) => <span className="alert-time">{dateTime(timeMs)}</span> },
     { title: "Event", cell: (event) => <Kind event={event} /> },
     { title: "Details", cell: (event) => <Details event={event} showsRule={!name} /> },
     {
       title: "Value",
-      cell: ({ value, ruleKind, exactValue }) => measureText(value, ruleKind, exactValue),
+      cell: (event) => measureText(event.value, measureOf(event, stored), event.exactValue),
       numeric: true,
       minor: true,
     },
@@ -73,6 +75,14 @@ export function History({ name = "" }: { name?: string }) {
   );
 }
 
+/** An event lacks the statistic, so it is known only if the rule has not changed since. */
+function measureOf(event: AlertEvent, stored: readonly StoredAlert[]): Measure {
+  const unchanged = stored.find(
+    ({ rule, updatedMs }) => rule.name === event.rule && updatedMs <= event.timeMs,
+  );
+  return { kind: event.ruleKind, statistic: unchanged?.rule.statistic ?? "" };
+}
+
 function Kind({ event }: { event: AlertEvent }) {
   const [title, tone] = KINDS[event.kind] ?? ["Other", "neutral"];
   return (
@@ -96,7 +106,7 @@ function Details({ event, showsRule }: { event: AlertEvent; showsRule: boolean }
         </a>
       )}
       <span>{eventGroupText(event.group)}</span>
-      <small>{escaped(event.message)}</small>
+      <small>{withCode(event.message)}</small>
       {hasFired && !hasLines && subject && (
         <span className="links">
           <a href={subject.href}>{subject.title}</a>

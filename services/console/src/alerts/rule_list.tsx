@@ -8,6 +8,7 @@ import { escaped } from "../text/escapes";
 import { count, counted, UNKNOWN } from "../text/numbers";
 import { ago } from "../text/times";
 import { Card } from "../ui/layout";
+import { withCode } from "../ui/notices";
 import { Empty, Loaded } from "../ui/states";
 import { type Column, FilterBox, Table, useFilter } from "../ui/table";
 import { type StoredAlert, useAlerts } from "./queries";
@@ -24,7 +25,7 @@ export const RULE_COLUMNS: Column<StoredAlert>[] = [
   },
   {
     title: "Value",
-    cell: ({ rule, status }) => measureText(status?.value, rule?.kind, status?.exactValue),
+    cell: ({ rule, status }) => measureText(status?.value, rule, status?.exactValue),
     sortKey: ({ status }) => status?.value,
     numeric: true,
   },
@@ -106,13 +107,13 @@ function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
       <small>{escaped(conditionOf(rule))}</small>
       {firing && <small className="bad">{firing}</small>}
       {pending && <small className="warning">Pending: {pending}</small>}
-      {status?.error && <small className="warning">{escaped(sentence(status.error))}</small>}
+      {status?.error && <small className="warning">{withCode(sentence(status.error))}</small>}
       {status?.deliveryError && (
-        <small className="warning">Cannot notify {escaped(status.deliveryError)}</small>
+        <small className="warning">Cannot notify {withCode(status.deliveryError)}</small>
       )}
       {warning && (
         <small className="warning">
-          {escaped(sentence(warning))}
+          {withCode(sentence(warning))}
           {others.length > 0 && ` (${counted(others.length, "more warning")})`}
         </small>
       )}

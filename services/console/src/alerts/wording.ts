@@ -1,6 +1,8 @@
 /** Describes rules and their values, and converts the durations in their forms. */
 
 import { AlertKind, type AlertRule } from "@millstream/v1/alert_service_pb";
+import { statisticLabel, unitOf } from "../logs/chart/statistics";
+import { durationIn } from "../logs/chart/units";
 import { oneLine } from "../text/escapes";
 import { allDigits, counted, duration, listed, UNKNOWN } from "../text/numbers";
 
@@ -17,10 +19,12 @@ export function valueText(value: number | undefined, exact = ""): string {
 
 const SEVERITIES = ["OK", "Warning", "Critical"];
 
+export type Measure = Pick<AlertRule, "kind" | "statistic">;
+
 /** Returns the value of a rule with its unit. That of a rule on lines depends on its statistic. */
 export function measureText(
   value: number | undefined,
-  kind: AlertKind | undefined,
+  { kind, statistic }: Measure,
   exact = "",
 ): string {
   if (value === undefined) return UNKNOWN;
@@ -36,7 +40,7 @@ export function measureText(
     case AlertKind.HEALTH:
       return SEVERITIES[value] ?? UNKNOWN;
     default:
-      return valueText(value, exact);
+      return durationIn(unitOf(statistic), value) ?? valueText(value, exact);
   }
 }
 
@@ -66,7 +70,11 @@ export function conditionOf(rule: AlertRule): string {
     return `A pattern that did not occur in the previous ${duration(rule.baselineMs)}`;
   }
   const above = rule.exactAbove ? allDigits(rule.exactAbove) : EXACT.format(rule.above);
-  if (rule.statistic) return `${rule.statistic} above ${above} in ${window}`;
+  if (rule.statistic) {
+    const unit = unitOf(rule.statistic);
+    const threshold = unit ? `${above} ${unit.symbol}` : above;
+    return `${statisticLabel(rule.statistic)} above ${threshold} in ${window}`;
+  }
   return `More than ${above} ${rule.above === 1 ? "line" : "lines"} in ${window}`;
 }
 

@@ -7,6 +7,7 @@ import { authorization } from "../api/credentials";
 import { useCaller, useFailure } from "../api/queries";
 import { dismissProgress, progress } from "../api/single_sign_on";
 import { useStore } from "../store";
+import { withCode } from "../ui/notices";
 import { Empty } from "../ui/states";
 import { CommandCode } from "./command_code";
 import { Shell } from "./shell";
@@ -36,7 +37,7 @@ function Session({ hasCredentials }: { hasCredentials: boolean }) {
       <main className="centered" aria-busy={!failure}>
         {failure && (
           <Empty icon={WifiOff} title="The console cannot connect">
-            <p>{failure.message} The console keeps trying.</p>
+            <p>{withCode(failure.message)} The console keeps trying.</p>
           </Empty>
         )}
       </main>

@@ -8,7 +8,7 @@ import { metadata } from "../api/clients";
 import { sentence } from "../api/failure";
 import { headline } from "../cluster/health";
 import { href } from "../route";
-import { withCode } from "../ui/states";
+import { withCode } from "../ui/notices";
 
 const BROKERS_REFRESH_MS = 60_000;
 const LINKS_MAX = 3;

@@ -5,7 +5,7 @@ import { Button } from "../ui/button";
 import { copy } from "../ui/export";
 import { TextArea } from "../ui/fields";
 import { useTitle } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
 import { Toasts } from "../ui/toasts";
 import { Logo } from "./logo";
 

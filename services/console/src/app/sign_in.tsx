@@ -14,7 +14,7 @@ import { useStore } from "../store";
 import { Button } from "../ui/button";
 import { Choice, Input, textOf } from "../ui/fields";
 import { useTitle } from "../ui/layout";
-import { Notice, withCode } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
 import { Logo } from "./logo";
 
 /** The browser remembers the method of the last successful sign-in. */

@@ -4,7 +4,7 @@ import { type DescribeHealthResponse, HealthStatus } from "@millstream/v1/monito
 import { CircleAlert, CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
 import { sentence } from "../api/failure";
 import { counted } from "../text/numbers";
-import { withCode } from "../ui/states";
+import { withCode } from "../ui/notices";
 
 const ICONS = { ok: CircleCheck, warning: TriangleAlert, bad: CircleAlert };
 

@@ -1,8 +1,7 @@
 import type { DescribeQuorumResponse, QuorumNode } from "@millstream/v1/metadata_service_pb";
-import { sentence } from "../api/failure";
 import { count, counted } from "../text/numbers";
 import { Badge } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { PageNotices } from "../ui/notices";
 import { Table } from "../ui/table";
 
 function tolerance({ nodes, leaderId }: DescribeQuorumResponse): string {
@@ -14,11 +13,7 @@ function tolerance({ nodes, leaderId }: DescribeQuorumResponse): string {
 }
 
 export function VersionNotices({ quorum }: { quorum?: DescribeQuorumResponse }) {
-  return quorum?.metadataVersionHeldBackBy.map((text) => (
-    <Notice key={text} tone="info">
-      {sentence(text)}
-    </Notice>
-  ));
+  return <PageNotices tone="info" texts={quorum?.metadataVersionHeldBackBy ?? []} />;
 }
 
 export function Quorum({ quorum }: { quorum: DescribeQuorumResponse }) {

@@ -5,7 +5,7 @@ import { useMemo } from "react";
 import { byteRate, listed, rate, sum } from "../text/numbers";
 import { Chart, Swatch } from "../ui/chart";
 import { Card } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
 
 const HEIGHT = 150;
 

@@ -2,19 +2,17 @@
 
 import type { Dashboard } from "@millstream/v1/dashboard_service_pb";
 import { LayoutDashboard } from "lucide-react";
-import { useCallback, useRef, useState } from "react";
+import { useRef, useState } from "react";
 import { useFailure } from "../api/queries";
-import { Advice } from "../logs/results/scan_states";
 import { href, useRoute } from "../route";
 import { counted } from "../text/numbers";
 import { Card, Page } from "../ui/layout";
-import { Empty, Loaded, Notice } from "../ui/states";
+import { Notice, SharedNotices } from "../ui/notices";
+import { Empty, Loaded } from "../ui/states";
 import { DashboardActions } from "./actions";
 import { panelKeys } from "./model/panel";
 import { PanelControls } from "./panel/controls";
 import { Panel } from "./panel/panel";
-import { leavesOutTopics } from "./panel/search_result";
-import type { Result } from "./panel/use_result";
 import { useDashboards } from "./queries";
 import { ScopeBar, scopeOf } from "./scope_bar";
 import { type Scope, useRound } from "./use_round";
@@ -35,6 +33,7 @@ export function DashboardPage({ name }: { name: string }) {
     <Page
       title={name}
       parent={PARENT}
+      placesNotices
       actions={
         shown && <DashboardActions {...shown} onEditing={setIsEditing} editButton={editButton} />
       }
@@ -55,12 +54,6 @@ function Panels({ dashboard, scope, isEditing, onReplaced }: Props) {
   const { panels, hiddenPanels } = dashboard;
   const { round, isBusy } = useRound(scope);
   const failure = useFailure(round);
-  const [byPanel, setByPanel] = useState<Record<string, Result | undefined>>({});
-  const onResult = useCallback(
-    (name: string, result?: Result) => setByPanel((others) => ({ ...others, [name]: result })),
-    [],
-  );
-  const results = Object.values(byPanel).flatMap((result) => result ?? []);
   const keys = panelKeys(panels);
   return (
     <>
@@ -71,6 +64,7 @@ function Panels({ dashboard, scope, isEditing, onReplaced }: Props) {
         isBusy={isBusy}
         onRefresh={() => void round.refetch()}
       />
+      <SharedNotices />
       {hiddenPanels > 0 && (
         <Notice tone="info">
           {counted(hiddenPanels, "panel is", "panels are")} hidden, because you may not read all of
@@ -97,7 +91,6 @@ function Panels({ dashboard, scope, isEditing, onReplaced }: Props) {
               index={index}
               scope={scope}
               round={round.data}
-              onResult={onResult}
               controls={
                 isEditing && (
                   <PanelControls
@@ -113,12 +106,6 @@ function Panels({ dashboard, scope, isEditing, onReplaced }: Props) {
             />
           ))}
         </div>
-      )}
-      <Advice texts={[...new Set(results.flatMap(({ progress }) => progress?.notes ?? []))]} />
-      {results.some(leavesOutTopics) && (
-        <p className="muted">
-          These panels cover the topics that you may read. Others are left out.
-        </p>
       )}
     </>
   );

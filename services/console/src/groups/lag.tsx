@@ -12,7 +12,7 @@ import { href } from "../route";
 import { escaped } from "../text/escapes";
 import { count, duration } from "../text/numbers";
 import { Badge, Links } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
 import { type Column, Table } from "../ui/table";
 import { lagText, urgencyOf, wordingOf } from "./status";
 
@@ -49,7 +49,7 @@ export function MissingCoordinators({ lag }: { lag: DescribeLagResponse }) {
   return (
     lag.failures.length > 0 && (
       <Notice tone="warning">
-        Groups may be missing or out of date. {lag.failures.map(sentence).join(" ")}
+        Groups may be missing or out of date. {withCode(lag.failures.map(sentence).join(" "))}
       </Notice>
     )
   );

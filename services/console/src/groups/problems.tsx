@@ -8,7 +8,7 @@ import {
 import { AclOperation } from "@millstream/v1/security_service_pb";
 import { useMayOn } from "../api/permissions";
 import { counted, duration } from "../text/numbers";
-import { Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
 import { nearDeletionMs } from "./retention";
 import { waitingRecordHref } from "./status";
 
@@ -45,8 +45,11 @@ function Stuck({ lag }: { lag: PartitionLag }) {
   const mayRead = useMayOn("topics", lag.topic)(AclOperation.READ);
   return (
     <Notice tone="bad">
-      The group is stuck in {lag.topic}:{lag.partition}, where a record has waited for{" "}
-      {duration(lag.lagMs)}.{" "}
+      The group is stuck in{" "}
+      <code>
+        {lag.topic}:{lag.partition}
+      </code>
+      , where a record has waited for {duration(lag.lagMs)}.{" "}
       {mayRead && <a href={waitingRecordHref(lag)}>Show the first uncommitted record</a>}
     </Notice>
   );

@@ -9,7 +9,8 @@ import { count, counted, sum, UNKNOWN } from "../text/numbers";
 import { HOUR_MS, inputTime, zone } from "../text/times";
 import { FormDialog } from "../ui/dialog";
 import { Input, Select } from "../ui/fields";
-import { Loaded, Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
+import { Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { Fencing } from "./fencing";
 

@@ -12,7 +12,8 @@ import { bytes, count, counted, UNKNOWN } from "../text/numbers";
 import { dateTime } from "../text/times";
 import { FormDialog } from "../ui/dialog";
 import { Input } from "../ui/fields";
-import { Loaded, Notice, Warnings } from "../ui/states";
+import { Notice } from "../ui/notices";
+import { Loaded, Warnings } from "../ui/states";
 import { Table } from "../ui/table";
 import { useIsSettled } from "../ui/typing";
 import { Fencing } from "./fencing";
@@ -149,7 +150,9 @@ function Preview({ preview, topic }: { preview: SkipRecordResponse; topic: strin
         </Notice>
       )}
       {isContentHidden && (
-        <Notice tone="info">Only offsets are listed, because you may not read {topic}.</Notice>
+        <Notice tone="info">
+          Only offsets are listed, because you may not read <code>{topic}</code>.
+        </Notice>
       )}
       <Warnings texts={preview.problems} />
       <Fencing reset={reset} />

@@ -4,6 +4,7 @@ import { memo, useEffect, useMemo, useState } from "react";
 import { ExtractDialog } from "../parsers/extract_dialog";
 import { hrefWith, navigate, setParams, useRoute } from "../route";
 import { useTitle } from "../ui/layout";
+import { NoticeScope, SharedNotices } from "../ui/notices";
 import { Skeleton } from "../ui/states";
 import { SearchBar } from "./bar/search_bar";
 import { type Line, parsePlace } from "./model/line";
@@ -67,14 +68,17 @@ function Search() {
   return (
     <LineActionsContext value={actions}>
       <div className="logs">
-        <h1 className="visually-hidden">Logs</h1>
-        <SearchBar spec={spec} isLive={isLive} search={search} onChange={changeSearch} />
-        <Problems spec={spec} search={search} />
-        {exampleKind && !trace && !open && <ExampleSearch spec={spec} kind={exampleKind} />}
-        {linked && isLinkedMissing && (
-          <LinkedLine place={linked} onClose={() => setParams({ open: "" })} />
-        )}
-        <Results spec={spec} view={view} isLive={isLive} search={search} />
+        <NoticeScope>
+          <h1 className="visually-hidden">Logs</h1>
+          <SearchBar spec={spec} isLive={isLive} search={search} onChange={changeSearch} />
+          <Problems spec={spec} search={search} />
+          <SharedNotices />
+          {exampleKind && !trace && !open && <ExampleSearch spec={spec} kind={exampleKind} />}
+          {linked && isLinkedMissing && (
+            <LinkedLine place={linked} onClose={() => setParams({ open: "" })} />
+          )}
+          <Results spec={spec} view={view} isLive={isLive} search={search} />
+        </NoticeScope>
       </div>
       {around && (
         <SurroundingsDialog key={params.get("around")} place={around} onClose={closeDialog} />

@@ -4,7 +4,7 @@ import type { Parser, PolicyEffect } from "@millstream/v1/parser_service_pb";
 import { useEffect, useRef, useState } from "react";
 import { parsers } from "../api/clients";
 import { revisionsOf } from "../api/revisions";
-import { Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
 import { effectText } from "./model/policy_effects";
 
 export function PolicyEffects({ effects }: { effects: readonly PolicyEffect[] }) {
@@ -19,7 +19,7 @@ export function PolicyEffects({ effects }: { effects: readonly PolicyEffect[] })
       <Notice tone="warning">
         <strong>This change can alter which lines are masked or dropped.</strong>
         {effects.map((effect) => (
-          <p key={effect.policy}>{effectText(effect)}</p>
+          <p key={effect.policy}>{withCode(effectText(effect))}</p>
         ))}
       </Notice>
     </div>

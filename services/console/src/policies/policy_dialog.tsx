@@ -5,7 +5,7 @@ import { useState } from "react";
 import { policies } from "../api/clients";
 import { revisionsOf } from "../api/revisions";
 import { FormDialog } from "../ui/dialog";
-import { Notice, withCode } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
 import { type Draft, policyOf } from "./model/definition";
 import { PolicyFields } from "./policy_fields";
 import { Preview, usePreview } from "./preview";

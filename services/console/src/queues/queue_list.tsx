@@ -6,7 +6,7 @@ import { href } from "../route";
 import { escaped } from "../text/escapes";
 import { count, duration } from "../text/numbers";
 import { Links } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
 import { type Column, Table } from "../ui/table";
 import { figuresOf } from "./figures";
 import { QueueBadge } from "./status";
@@ -73,7 +73,9 @@ const TOPIC_COLUMNS = COLUMNS.filter(({ title }) => !["Topics", "Dead letters"].
 export function MissingQueues({ problems }: { problems: string[] }) {
   return (
     problems.length > 0 && (
-      <Notice tone="warning">Queues may be missing. {problems.map(sentence).join(" ")}</Notice>
+      <Notice tone="warning">
+        Queues may be missing. {withCode(problems.map(sentence).join(" "))}
+      </Notice>
     )
   );
 }

@@ -9,12 +9,13 @@ import { queues } from "../api/clients";
 import { useMayOn } from "../api/permissions";
 import { useFailure } from "../api/queries";
 import { href, navigate } from "../route";
-import { escaped } from "../text/escapes";
+import { asCode } from "../text/names";
 import { count, counted, duration, listed } from "../text/numbers";
 import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
 import { Page, Stat, Stats } from "../ui/layout";
-import { Empty, Loaded, Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
+import { Empty, Loaded } from "../ui/states";
 import { figuresOf } from "./figures";
 import { DeadLetters, Partitions, placeOf, Settings, Topics, Workers } from "./queue_tables";
 import { QueueBadge } from "./status";
@@ -73,9 +74,10 @@ export function QueuePage({ name }: { name: string }) {
 function Problems({ queue }: { queue: Queue }) {
   const { blocked, unknown, expired, discarded } = figuresOf(queue);
   const texts = [
-    blocked[0] && `In ${listed(blocked.map(placeOf))}, the queue ${blocked[0].problem}.`,
+    blocked[0] &&
+      `In ${listed(blocked.map(placeOf).map(asCode))}, the queue ${blocked[0].problem}.`,
     unknown[0] &&
-      `The depth may be higher, because no leader responded for ${listed(unknown.map(placeOf))}.`,
+      `The depth may be higher, because no leader responded for ${listed(unknown.map(placeOf).map(asCode))}.`,
     expired && `Retention or a trim has deleted ${counted(expired, "unfinished record")}.`,
     discarded &&
       `The queue has discarded ${counted(discarded, "failed record")} without a dead-letter topic.`,
@@ -84,7 +86,7 @@ function Problems({ queue }: { queue: Queue }) {
     (text) =>
       !!text && (
         <Notice key={text} tone="warning">
-          {escaped(text)}
+          {withCode(text)}
         </Notice>
       ),
   );

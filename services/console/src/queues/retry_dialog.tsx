@@ -7,11 +7,13 @@ import { useReaders } from "../api/queries";
 import { placeId } from "../logs/model/line";
 import { RecordLink } from "../records/address";
 import { escaped, oneLine } from "../text/escapes";
+import { asCode } from "../text/names";
 import { count, counted, listed } from "../text/numbers";
 import { Omissions } from "../topics/readers";
 import { FormDialog } from "../ui/dialog";
 import { Choice, Input, Select } from "../ui/fields";
-import { Loaded, Notice } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
+import { Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { previewRetry, retry } from "./dead_letter_retrying";
 import { figuresOf } from "./figures";
@@ -135,12 +137,13 @@ function RepeatingGroups({ topics }: { topics: string[] }) {
     <Loaded query={useReaders(topics)}>
       {(readers) => {
         const groups = readers.visible.filter(({ isQueue }) => !isQueue);
-        const names = groups.map(({ groupId }) => escaped(groupId));
+        const names = groups.map(({ groupId }) => asCode(groupId));
         return (
           <>
             {names.length > 0 && (
               <Notice tone="warning">
-                Consumer groups also read the copies in their topics: {listed(names, names.length)}.
+                Consumer groups also read the copies in their topics:{" "}
+                {withCode(listed(names, names.length))}.
               </Notice>
             )}
             <Omissions readers={readers} />

@@ -19,7 +19,8 @@ import { escaped } from "../text/escapes";
 import { historyHref } from "../topics/records/navigation";
 import { Button } from "../ui/button";
 import { Badge, Card, Page } from "../ui/layout";
-import { Empty, Loaded, Notice, Warnings } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
+import { Empty, Loaded, Warnings } from "../ui/states";
 import { placeIn, placeText, RecordLink, recordHref } from "./address";
 import { Content } from "./content";
 import { ReaderProgressCard } from "./progress";
@@ -67,7 +68,7 @@ function DescribedRecord({ place }: { place: Place }) {
     return (
       <Page title={placeText(place)} parent={PARENT}>
         <Empty {...absence}>
-          <p>{escaped(failure.message)}</p>
+          <p>{withCode(failure.message)}</p>
         </Empty>
       </Page>
     );
@@ -180,7 +181,7 @@ function NextRecord({ place, described }: { place: Place; described: DescribeRec
 function Origin({ origin: { place, groupId, error } }: { origin: DeadLetterOrigin }) {
   return (
     <Notice tone="info">
-      This is a dead letter of {escaped(groupId)}, for the record{" "}
+      This is a dead letter of <code>{escaped(groupId)}</code>, for the record{" "}
       {place && <RecordLink place={place} />}. {error && `Its error: ${escaped(error)}`}
     </Notice>
   );

@@ -28,6 +28,11 @@ export function decimal(value: number | undefined): string {
   return (Math.abs(value) < 1 ? SIGNIFICANT : DECIMAL).format(value);
 }
 
+/** Returns an estimate: a whole number, or three significant digits if it is below 100. */
+export function significant(value: number): string {
+  return decimal(Math.abs(value) < 100 ? Number(value.toPrecision(3)) : Math.round(value));
+}
+
 /** Groups the thousands of a number in decimal notation, and keeps all its digits. */
 export function allDigits(text: string): string {
   return text.replace(/(?<=^-?)\d+/, (whole) => WHOLE.format(BigInt(whole)));
@@ -101,9 +106,15 @@ export function duration(value: Quantity): string {
   return parts.slice(0, 2).join(" ").trim();
 }
 
-/** As `duration`, with three significant digits for the short durations of spans. */
+/** As `duration`, with three significant digits for a measurement of less than a minute. */
 export function fineDuration(ms: number): string {
-  return ms > 0 && ms < 100 ? `${SIGNIFICANT.format(ms)} ms` : duration(ms);
+  if (ms < 0) return `-${fineDuration(-ms)}`;
+  const short = Number(ms.toPrecision(3));
+  if (!short || short >= 60_000) return duration(ms);
+  if (short >= 1000) return `${SIGNIFICANT.format(short / 1000)} s`;
+  if (short >= 1) return `${SIGNIFICANT.format(short)} ms`;
+  if (short >= 0.001) return `${SIGNIFICANT.format(short * 1e3)} µs`;
+  return `${decimal(short * 1e6)} ns`;
 }
 
 /** Joins names as in a sentence: `a, b and 3 more`. */

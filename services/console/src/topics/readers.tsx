@@ -4,9 +4,11 @@ import type { TopicReader, TopicReaders } from "@millstream/v1/record_service_pb
 import { useFailure, useReaders } from "../api/queries";
 import { href } from "../route";
 import { escaped } from "../text/escapes";
+import { asCode } from "../text/names";
 import { listed, UNKNOWN } from "../text/numbers";
 import { Links } from "../ui/layout";
-import { Notice, Warnings } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
+import { Warnings } from "../ui/states";
 
 function pageOf(reader: TopicReader): string {
   return reader.isQueue ? "queues" : "groups";
@@ -44,12 +46,14 @@ export function ReaderLinks({ topic, readers }: { topic: string; readers?: Topic
 export function ReadersWarning({ topic }: { topic: string }) {
   const query = useReaders([topic]);
   const failure = useFailure(query);
-  const names = query.data?.visible.map((one) => `the ${kindOf(one)} ${escaped(one.groupId)}`);
+  const names = query.data?.visible.map((one) => `the ${kindOf(one)} ${asCode(one.groupId)}`);
   return (
     <>
-      {!!names?.length && <Notice tone="warning">The topic is read by {listed(names)}.</Notice>}
+      {!!names?.length && (
+        <Notice tone="warning">The topic is read by {withCode(listed(names))}.</Notice>
+      )}
       {failure && (
-        <Notice tone="warning">The topic’s readers are unknown. {escaped(failure.message)}</Notice>
+        <Notice tone="warning">The topic’s readers are unknown. {withCode(failure.message)}</Notice>
       )}
       <Omissions readers={query.data} />
     </>

@@ -11,7 +11,8 @@ import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
 import { Input } from "../ui/fields";
 import { Card } from "../ui/layout";
-import { Loaded, Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
+import { Loaded } from "../ui/states";
 import { type Column, FilterBox, Table, useFilter } from "../ui/table";
 
 const ORIGINS: Partial<Record<ConfigSource, string>> = {

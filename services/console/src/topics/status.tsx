@@ -3,7 +3,7 @@
 import type { TopicUsage } from "@millstream/v1/monitoring_service_pb";
 import { listed } from "../text/numbers";
 import { Badge } from "../ui/layout";
-import { Notice } from "../ui/states";
+import { Notice } from "../ui/notices";
 import { UploadBadge } from "./tiers";
 
 export function TopicBadge({ topic }: { topic: TopicUsage }) {

@@ -8,7 +8,7 @@ import {
 import { sentence } from "../api/failure";
 import { bytes, counted, duration, UNKNOWN } from "../text/numbers";
 import { Badge, Stat, type Tone } from "../ui/layout";
-import { Notice, withCode } from "../ui/states";
+import { Notice, withCode } from "../ui/notices";
 import type { Column } from "../ui/table";
 
 const UNUSUAL: Partial<Record<ArchiveState, { text: string; tone: Tone }>> = {

@@ -22,6 +22,8 @@ interface Props {
   timesMs: number[];
   series: Series[];
   format: (value: number) => string;
+  /** Formats the labels of the axis. By default, those of bars are compact numbers. */
+  formatTick?: (value: number) => string;
   height: number;
   /** Draw stacked bars of this width, which begin at their times. */
   barMs?: number;
@@ -40,12 +42,20 @@ interface Point {
 }
 
 const FONT = "11px Inter, system-ui, sans-serif";
+const CHARACTER_WIDTH = 7;
+const AXIS_PADDING = 20;
+const AXIS_WIDTH_MIN = 46;
 const DRAG_PIXELS_MIN = 4;
 const TIP_ROWS_MAX = 10;
 
 function tickSteps(): number[] {
   const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500];
   return [0, 1, 2, 3, 4].flatMap((power) => steps.map((step) => step * 1000 ** power));
+}
+
+function axisWidth(labels: readonly string[]): number {
+  const longest = Math.max(0, ...labels.map((label) => label.length));
+  return Math.max(AXIS_WIDTH_MIN, AXIS_PADDING + longest * CHARACTER_WIDTH);
 }
 
 function tickText(ms: number, stepMs: number): string {
@@ -138,11 +148,14 @@ function options(latest: { current: Props }, onHover: (point?: Point) => void): 
       },
       {
         ...axis,
-        size: barMs ? 46 : dotted ? 56 : 70,
+        size: (_, labels) => axisWidth(labels ?? []),
         space: Math.min(40, height / 4.5),
         ...(dotted ? {} : { incrs: tickSteps() }),
         grid: { stroke: color("border"), width: 1 },
-        values: (_, ticks) => ticks.map(barMs || dotted ? compact : latest.current.format),
+        values(_, ticks) {
+          const { format, formatTick = barMs ? compact : format } = latest.current;
+          return ticks.map(formatTick);
+        },
       },
     ],
     series: [{}, ...plotSeries(latest.current)],

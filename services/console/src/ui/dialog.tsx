@@ -6,7 +6,7 @@ import { type ReactNode, useId, useLayoutEffect, useRef, useState } from "react"
 import { failureOf } from "../api/failure";
 import { escaped } from "../text/escapes";
 import { Button } from "./button";
-import { Notice } from "./states";
+import { Notice, NoticeScope, SharedNotices, withCode } from "./notices";
 import { toast } from "./toasts";
 
 interface Props {
@@ -32,7 +32,10 @@ export function Dialog({ title, onClose, size, children }: Props) {
         <h2 id={titleId}>{escaped(title)}</h2>
         <Button kind="quiet" icon={X} label="Close" onClick={onClose} />
       </header>
-      {children}
+      <NoticeScope>
+        <SharedNotices />
+        {children}
+      </NoticeScope>
     </dialog>
   );
 }
@@ -98,7 +101,7 @@ export function FormDialog({ action, submit, confirm, disabled, children, ...dia
         )}
         {failure && (
           <Notice tone="bad">
-            {escaped(failure.message)}
+            {withCode(failure.message)}
             {failure.indeterminate && " The change may have taken effect."}
             {failure.reason === "VERSION_CONFLICT" &&
               !failure.retriable &&

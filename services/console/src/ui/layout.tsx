@@ -4,6 +4,7 @@ import { ChevronRight } from "lucide-react";
 import { type ReactNode, useEffect } from "react";
 import { href, hrefWith } from "../route";
 import { escaped } from "../text/escapes";
+import { NoticeMark, NoticePanel, NoticeScope, SharedNotices } from "./notices";
 
 export type Tone = "ok" | "warning" | "bad" | "neutral" | "accent";
 
@@ -19,10 +20,12 @@ interface PageProps {
   parent?: { page: string; title: string };
   badge?: ReactNode;
   actions?: ReactNode;
+  /** The children contain `SharedNotices`, which otherwise precede them. */
+  placesNotices?: boolean;
   children: ReactNode;
 }
 
-export function Page({ title, parent, badge, actions, children }: PageProps) {
+export function Page({ title, parent, badge, actions, placesNotices, children }: PageProps) {
   useTitle(escaped(title));
   return (
     <div className="page">
@@ -39,7 +42,10 @@ export function Page({ title, parent, badge, actions, children }: PageProps) {
         </div>
         <div className="actions">{actions}</div>
       </header>
-      {children}
+      <NoticeScope>
+        {!placesNotices && <SharedNotices />}
+        {children}
+      </NoticeScope>
     </div>
   );
 }
@@ -47,13 +53,16 @@ export function Page({ title, parent, badge, actions, children }: PageProps) {
 export function Card(props: { title?: string; aside?: ReactNode; children: ReactNode }) {
   return (
     <section className="card">
-      {(props.title || props.aside) && (
-        <header>
-          {props.title && <h2>{props.title}</h2>}
-          {props.aside}
-        </header>
-      )}
-      {props.children}
+      <NoticePanel title={props.title}>
+        {(props.title || props.aside) && (
+          <header>
+            {props.title && <h2>{props.title}</h2>}
+            <NoticeMark />
+            {props.aside}
+          </header>
+        )}
+        {props.children}
+      </NoticePanel>
     </section>
   );
 }

@@ -2,52 +2,24 @@
 
 import type { SearchFailure } from "@millstream/v1/search_service_pb";
 import type { UseQueryResult } from "@tanstack/react-query";
-import { CircleAlert, Info, Lock, type LucideIcon, TriangleAlert } from "lucide-react";
+import { Lock, type LucideIcon } from "lucide-react";
 import type { ReactNode } from "react";
 import { sentence } from "../api/failure";
 import { useCaller, useFailure } from "../api/queries";
-import { escaped } from "../text/escapes";
 import { counted } from "../text/numbers";
 import { clock } from "../text/times";
-
-const ICONS = { info: Info, warning: TriangleAlert, bad: CircleAlert };
-
-/** A message of the server, with the commands that it names between backticks as code. */
-export function withCode(text: string) {
-  return text
-    .split(/`([^`]+)`/)
-    .map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part));
-}
-
-export function Notice({ tone, children }: { tone: keyof typeof ICONS; children: ReactNode }) {
-  const Icon = ICONS[tone];
-  return (
-    <div className={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>
-      <Icon aria-hidden />
-      <div>{children}</div>
-    </div>
-  );
-}
+import { PageNotice, PageNotices } from "./notices";
 
 /** Shows the warnings of a response. */
 export function Warnings({ texts }: { texts: readonly string[] }) {
-  return texts.map((text) => (
-    <Notice key={text} tone="warning">
-      {escaped(sentence(text))}
-    </Notice>
-  ));
+  return <PageNotices tone="warning" texts={texts} />;
 }
 
 /** Says that a preview lacks the lines of some partitions. */
 export function UnreadPartitions({ failures }: { failures: readonly SearchFailure[] }) {
-  return (
-    failures[0] && (
-      <Notice tone="warning">
-        {counted(failures.length, "partition")} could not be read.{" "}
-        {escaped(sentence(failures[0].message))}
-      </Notice>
-    )
-  );
+  const [first] = failures;
+  const lack = `${counted(failures.length, "partition")} could not be read.`;
+  return first && <PageNotice tone="warning" text={`${lack} ${sentence(first.message)}`} />;
 }
 
 export function Empty(props: { icon: LucideIcon; title: string; children?: ReactNode }) {
@@ -84,15 +56,16 @@ export function Loaded<T>(props: { query: UseQueryResult<T>; children: (data: T)
   const { data, dataUpdatedAt } = props.query;
   const failure = useFailure(props.query);
   if (data === undefined) {
-    return failure ? <Notice tone="bad">{escaped(failure.message)}</Notice> : <Skeleton />;
+    return failure ? <PageNotice tone="bad" text={failure.message} /> : <Skeleton />;
   }
   return (
     <>
       {/* The shell reports a lost connection once for the whole page. */}
       {failure && !failure.unreachable && (
-        <Notice tone="warning">
-          {escaped(failure.message)} These figures are from {clock(dataUpdatedAt)}.
-        </Notice>
+        <PageNotice
+          tone="warning"
+          text={`${failure.message} These figures are from ${clock(dataUpdatedAt)}.`}
+        />
       )}
       {props.children(data)}
     </>

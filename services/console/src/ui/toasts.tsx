@@ -3,6 +3,7 @@
 import { CircleCheck } from "lucide-react";
 import { useEffect, useRef } from "react";
 import { Store, useStore } from "../store";
+import { withCode } from "./notices";
 
 const VISIBLE_MS = 4_000;
 const current = new Store<{ text: string } | undefined>(undefined);
@@ -29,7 +30,7 @@ export function Toasts() {
     <div role="status">
       <div className="toast" popover="manual" ref={element}>
         <CircleCheck aria-hidden />
-        {shown?.text}
+        <span>{withCode(shown?.text ?? "")}</span>
       </div>
     </div>
   );

@@ -91,7 +91,9 @@ export function UsagePage() {
       </Card>
       {scan.progress?.cut && (
         <p className="muted">
-          Only the {count(scan.progress.cut.returnedSeries)} largest groups are listed.
+          Only the {count(scan.progress.cut.returnedSeries)} largest
+          {scan.progress.cut.totalSeries ? ` of ${count(scan.progress.cut.totalSeries)}` : ""}{" "}
+          groups are listed.
         </p>
       )}
       <RemovalNote policies={scan.progress?.removingPolicies ?? []} />

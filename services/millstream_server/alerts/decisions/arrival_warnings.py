@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.wording import clock_error
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.time_formats import format_duration, format_rough_duration
 from millstream_server.search.standing.arrivals.topic import ArrivalReport
 
@@ -42,8 +43,9 @@ class ArrivalWarning(NamedTuple):
         """The sentences for people."""
         report = self.report
         if report.kind in _CLOCKS:
+            sender = as_code(self.sender) if self.sender else "a sender"
             text = (
-                f"The timestamps of {self.sender or 'a sender'} in {self.topic} are "
+                f"The timestamps of {sender} in {as_code(self.topic)} are "
                 f"{clock_error(report.clock_lag_ms)}, so its lines count when they arrive. Check "
                 "its clock and its time zone, and whether its lines are delayed."
             )
@@ -52,8 +54,8 @@ class ArrivalWarning(NamedTuple):
             # The report of an import omits its older lines.
             bound = "up to " if report.kind == "backlog" else ""
             text = (
-                f"Matching lines of {self.topic} arrived {bound}{format_rough_duration(lag_ms)} "
-                f"late. {_OUTCOMES[report.kind]}"
+                f"Matching lines of {as_code(self.topic)} arrived "
+                f"{bound}{format_rough_duration(lag_ms)} late. {_OUTCOMES[report.kind]}"
             )
         return f"{text} This warning ends {format_duration(_WARNING_MS)} after the last such line."
 

@@ -50,6 +50,7 @@ from millstream_server.alerts.decisions.silence import SilenceCondition
 from millstream_server.alerts.decisions.state import Alert, RuleState, TransitionEvent
 from millstream_server.alerts.decisions.threshold import ThresholdCondition
 from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import (
@@ -218,7 +219,7 @@ class RuleMachine:
         state.parser_fields = fields
         state.parsers_checksum = checksum
         message = (
-            f"no parser supplies {', '.join(lost)} any longer; restore the parser, or change "
+            f"no parser supplies {listed_as_code(lost)} any longer; restore the parser, or change "
             "the rule"
         )
         self._lost_field = WindowGap("no_field", message) if lost else None
@@ -477,7 +478,7 @@ def _covered_topics(
     if not denied:
         return topics, None
     message = (
-        f"{rule.owner} may no longer read the topic {denied[0]}; grant READ on it, edit the "
-        f"rule, or take it over with `millstream alert adopt {rule.name}`"
+        f"{rule.owner} may no longer read the topic {as_code(denied[0])}; grant READ on it, edit "
+        f"the rule, or take it over with `millstream alert adopt {rule.name}`"
     )
     return topics | dict.fromkeys(denied, 0), WindowGap("denied", message)

@@ -17,6 +17,7 @@ from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
 from millstream_server.alerts.numbers import exact_number, number_of
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.code_spans import listed_as_code
 from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.service import Searches
@@ -77,8 +78,8 @@ async def backtest(
     topics = set(series.topic_schemas)
     if skewed := sorted(name for name in topics if wrong_clock_ms.get(name, -1) >= period.start):
         response.warnings.append(
-            f"A sender of {', '.join(skewed)} has a wrong clock. A live rule counts its lines when "
-            "they arrive, but this test uses their timestamps, so it may miss them."
+            f"A sender of {listed_as_code(skewed)} has a wrong clock. A live rule counts its lines "
+            "when they arrive, but this test uses their timestamps, so it may miss them."
         )
     if first_run.firings.is_flapping:
         response.warnings.append(first_run.warning())

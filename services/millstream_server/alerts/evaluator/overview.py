@@ -12,6 +12,7 @@ from millstream_server.cluster.health_rules import (
     Severity,
     describe_ownerless_rules,
 )
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.quantities import counted
 
 _NAMED_MAX = 3
@@ -90,7 +91,7 @@ class AlertOverview(NamedTuple):
                 text = f"{subject}{examples} {predicate}: see `millstream alert list`"
                 yield Finding(code, severity, text, advisory=True)
         for name, error in sorted(self.report.delivery_errors.items()):
-            text = f"the delivery of alerts to the destination {name} has failed: {error}"
+            text = f"the delivery of alerts to the destination {as_code(name)} has failed: {error}"
             yield _advice(FindingCode.ALERT_DELIVERY_FAILING, text)
         if error := self.report.history_error:
             yield _advice(
@@ -104,7 +105,7 @@ def ownerless_rules(rules: Mapping[str, AlertRuleRecord]) -> list[str]:
 
 
 def _examples(names: Sequence[str]) -> str:
-    return ", ".join(names[:_NAMED_MAX]) + (", …" if len(names) > _NAMED_MAX else "")
+    return listed_as_code(names[:_NAMED_MAX]) + (", …" if len(names) > _NAMED_MAX else "")
 
 
 def _advice(code: FindingCode, text: str) -> Finding:

@@ -19,6 +19,7 @@ from millstream_server.catalog.store import CatalogTransaction
 from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.gather.request import check_query
 from millstream_server.search.language.parser import names_positions
 
@@ -157,7 +158,7 @@ class Rules(Items[pb.AlertRule, AlertRuleRecord]):
         access = self._caller_of(record, Operation.READ).access
         for name in filter(names_topic, record.rule.topics):
             if not access.permits(TOPIC, name):
-                yield f"The rule's owner {owner} may not read the topic {name}."
+                yield f"The rule's owner {owner} may not read the topic {as_code(name)}."
         scope = Scope(record.rule.topics, self.transaction.store.log_topics, access)
         scope.check(self.image, owner, with_patterns=True)
         yield from scope.hints(self.image, owner)

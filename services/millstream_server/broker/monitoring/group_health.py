@@ -9,6 +9,7 @@ from millstream_server.broker.monitoring.queue_health import capped
 from millstream_server.cluster.fan_out import NO_RESPONSE
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity, is_near_deletion
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, Access
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -26,12 +27,13 @@ def group_findings(lags: pb.DescribeLagResponse, access: Access) -> list[Finding
         is_named = access.permits(GROUP, group.group_id) and all(
             access.permits(TOPIC, topic) for topic in group.topics
         )
-        subject = f"group {group.group_id}" if is_named else "a consumer group"
+        subject = f"group {as_code(group.group_id)}" if is_named else "a consumer group"
         describe = f"`millstream group describe {shlex.quote(group.group_id)}`"
         if is_stuck:
             worst = group.worst_partition
+            place = as_code(f"{worst.topic}:{worst.partition}")
             details = (
-                f" in {worst.topic}:{worst.partition}, where a record has waited for "
+                f" in {place}, where a record has waited for "
                 f"{format_duration(worst.lag_ms)}; see {describe}"
             )
             stuck.append(f"{subject} is stuck{details if is_named else ''}")

@@ -27,6 +27,7 @@ from millstream_server.broker.monitoring.queue_health import (
     with_logs,
 )
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import format_size
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -127,9 +128,9 @@ def missing_queue_findings(
         for group_id in sorted(protecting_queues(image.topics[topic_id].configs) - existing):
             names = QueueNames.of(group_id, name, may_name)
             texts.append(
-                f"retention deletes nothing from {names.topic}, because its settings name the "
-                f"queue {names.group_id}, which does not exist or is a consumer group: remove it "
-                f"from {QUEUES} and {DEAD_LETTER_QUEUES}"
+                f"retention deletes nothing from {as_code(names.topic)}, because its settings name "
+                f"the queue {as_code(names.group_id)}, which does not exist or is a consumer "
+                f"group: remove it from {QUEUES} and {DEAD_LETTER_QUEUES}"
             )
     return capped(FindingCode.QUEUE_MISSING, Severity.WARNING, texts)
 
@@ -152,7 +153,7 @@ def unprotected_findings(
         names = QueueNames.of(group_id, name, may_name)
         records = "unfinished tasks" if setting == QUEUES else "waiting dead letters"
         command = names.protect(setting, named)
-        texts.append(f"retention can delete {records} from {names.topic}: run {command}")
+        texts.append(f"retention can delete {records} from {as_code(names.topic)}: run {command}")
     return capped(FindingCode.QUEUE_TOPIC_UNPROTECTED, Severity.OK, texts)
 
 

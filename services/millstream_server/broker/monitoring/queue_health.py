@@ -13,6 +13,7 @@ from millstream_metadata.topics.queue_retention import QUEUES
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
 from millstream_server.cluster.health_rules import WARNING_SHARE, Finding, FindingCode, Severity
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -129,7 +130,9 @@ class QueueNames(NamedTuple):
     @property
     def subject(self) -> str:
         """The subject of a finding."""
-        return f"queue {self.group_id} on {self.topic}" if self.is_named else "a queue"
+        if not self.is_named:
+            return "a queue"
+        return f"queue {as_code(self.group_id)} on {as_code(self.topic)}"
 
     @property
     def describe(self) -> str:

@@ -30,6 +30,7 @@ from millstream_server.erasure.planning.plans import (
 )
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.runtime.rpc.access import Access
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.older_versions.fields_0_5 import erasure_warnings
 from millstream_server.search.older_versions.positions_0_6 import check_positions
@@ -244,7 +245,7 @@ class PlannedErasure:
         self.alert_copies = copies = await find_alert_copies(self._context, request)
         summary.alert_count = copies.count
         summary.warnings.extend(
-            f"alerts keep a value of the field {name} that matches only a part of the query; "
-            "if that value must go too, erase again with only that part"
+            f"alerts keep a value of the field {as_code(name)} that matches only a part of the "
+            "query; if that value must go too, erase again with only that part"
             for name in sorted(set(copies.similar_fields))
         )

@@ -14,6 +14,7 @@ from millstream.record.queue_headers import HIDDEN_TOPIC
 from millstream.v1.queue_service_pb2 import ListQueuesResponse, Queue
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
+from millstream_server.runtime.text.code_spans import as_code
 
 _HIDDEN = "a topic that you may not describe"
 
@@ -29,7 +30,7 @@ class DeadLetterTopics(NamedTuple):
     def warnings(self) -> list[str]:
         """Return the warnings for a plan that omits these topics."""
         warnings = [
-            f"topic {name} is not selected, but may have copies of the records as dead "
+            f"topic {as_code(name)} is not selected, but may have copies of the records as dead "
             "letters; add --dead-letters to erase from it too"
             for name in self.names
             if name != HIDDEN_TOPIC

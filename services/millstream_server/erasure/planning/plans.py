@@ -15,6 +15,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import (
 from millstream_server.cluster.erasures.wire import record_count
 from millstream_server.erasure.planning.samples import SAMPLES_MAX
 from millstream_server.erasure.planning.selection import TargetTopic
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.language.erasure_query import erasure_filter, has_vacuous_term
 from millstream_server.search.language.parser import (
     QueryError,
@@ -101,9 +102,10 @@ def add_matches(
     )
     summary.set_aside_folders.extend(found.abandoned_objects)
     lost = (
-        f"the continuous backup has records that a log of {topic} has lost, which are not scanned "
-        f"and may have the text; save them with `millstream restore --topic {topic} --as NAME` if "
-        "you need them, discard them with `millstream backup --force`, and erase from NAME too"
+        f"the continuous backup has records that a log of {as_code(topic)} has lost, which are not "
+        f"scanned and may have the text; save them with `millstream restore --topic {topic} --as "
+        "NAME` if you need them, discard them with `millstream backup --force`, and erase from "
+        "NAME too"
     )
     if found.has_lost_records and lost not in summary.warnings:
         summary.warnings.append(lost)

@@ -7,6 +7,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.log_topics import LogTopics
 
 
@@ -63,7 +64,7 @@ def select_targets(
     if access.enforced and not all(map(names_topic, entries)):
         warnings.append("a pattern selects only the topics that you may both read and delete")
     warnings += (
-        f"topic {name} is not selected, but a restore has copied records between it and a "
+        f"topic {as_code(name)} is not selected, but a restore has copied records between it and a "
         "selected topic; erase from it too"
         for name in _relatives(candidates, selected, image)
         if access.permits(TOPIC, name, Operation.DESCRIBE)

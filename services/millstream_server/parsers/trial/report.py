@@ -27,6 +27,7 @@ from millstream_server.logs.parsers.definitions.times import (
 )
 from millstream_server.logs.parsers.matching import single_rule
 from millstream_server.parsers.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -250,9 +251,9 @@ def _overlaps(task: TrialTask, matched: Sequence[_MatchedLine]) -> Iterator[str]
         and single_rule.match_line(other, line)
     )
     for name, count in sorted(counts.items()):
-        winner = f", which is {min(name, own_name)}" if own_name else ""
+        winner = f", which is {as_code(min(name, own_name))}" if own_name else ""
         yield (
-            f"The parser {name} also matches {count:,} of these lines. "
+            f"The parser {as_code(name)} also matches {count:,} of these lines. "
             f"Only the first parser by name applies{winner}."
         )
 

@@ -10,6 +10,7 @@ from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import ServiceError
 from millstream_server.policies.definitions import condition_of
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.list_fields import list_fields
 from millstream_server.search.service import Searches
 
@@ -46,7 +47,9 @@ async def misspelled_fields(
     for field in policy.mask.fields:
         similar = get_close_matches(field.lower(), sorted(names), cutoff=_SIMILARITY_MIN)
         if similar and field.lower() not in names:
-            meant = " or ".join(similar)
-            warnings.append(f"No searched line has the field {field}. Did you mean {meant}?")
+            meant = listed_as_code(similar, " or ")
+            warnings.append(
+                f"No searched line has the field {as_code(field)}. Did you mean {meant}?"
+            )
         await asyncio.sleep(0)
     return warnings

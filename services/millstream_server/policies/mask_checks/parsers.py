@@ -29,6 +29,7 @@ from millstream_server.policies.mask_checks.warnings import MASK_NOT_CHECKED, MA
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import TopicRules
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.log_topics import selects
 
 _COMPARED_LINES_MAX = 500
@@ -119,9 +120,9 @@ class ParserChecks:
 
     def _broken_warning(self, parser_name: str, fields: set[str]) -> str:
         return (
-            f"{MASK_WOULD_BREAK} {parser_name}, so masked lines would lose these "
-            f"fields: {', '.join(sorted(fields))}. Mask less, or change the parser to accept text "
-            f"such as MASKED-{self._record.policy.name} in place of a value."
+            f"{MASK_WOULD_BREAK} {as_code(parser_name)}, so masked lines would lose these "
+            f"fields: {listed_as_code(sorted(fields))}. Mask less, or change the parser to accept "
+            f"text such as MASKED-{self._record.policy.name} in place of a value."
         )
 
     async def _lines_of(

@@ -34,6 +34,7 @@ from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
 from millstream_server.policies.risks import definition_warnings, error_risk, risks_of
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.service import Searches
 
 if TYPE_CHECKING:
@@ -95,7 +96,9 @@ class PolicyPreviews:
                 await self._add_field_warnings(response, policy, request, caller)
         else:
             readable = " that you may read" if caller.access.enforced else ""
-            response.warnings.append(f"No topic{readable} matches {', '.join(policy.topics)} yet.")
+            response.warnings.append(
+                f"No topic{readable} matches {listed_as_code(policy.topics)} yet."
+            )
             if not removes_lines(policy):
                 await self._add_parser_warnings(response, record, request, caller)
         response.risks.extend(risks_of(policy, response))
@@ -150,9 +153,9 @@ class PolicyPreviews:
             others = " and other topics" if len(names) > 1 else ""
             effect = "remove fewer" if removes_lines(policy) else "mask more"
             yield (
-                f"Despite search.mode=events of {names[0]}{others}, the policy also reads the "
-                f"records without a schema as log lines, so it may {effect} than are counted "
-                "here. To see its exact effect on some of them, use --file."
+                f"Despite `search.mode=events` of {as_code(names[0])}{others}, the policy also "
+                f"reads the records without a schema as log lines, so it may {effect} than are "
+                "counted here. To see its exact effect on some of them, use --file."
             )
 
     def _reads_events(self, topic_name: str) -> bool:

@@ -10,6 +10,7 @@ from functools import lru_cache
 from millstream.v1 import schema_service_pb2 as pb
 from millstream_metadata.schemas import SchemaRegistry, content_of, topic_of
 from millstream_protocol.v1.schema_record_pb2 import SchemaRecord
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.terms.operators import leaves_of
 from millstream_server.search.terms.screen_text import ScreenText
@@ -36,8 +37,9 @@ def bytes_notes(query: str, topics: Iterable[str], registry: SchemaRegistry) -> 
         ids = (version.id for version in subject.versions)
         if (topic := topic_of(name)) in searched and _has_bytes(registry, ids):
             return [
-                f"A search for words does not read the fields of bytes in {topic}. To find a text "
-                'there, search for secret_regex=<"TEXT">. An erasure always reads these fields.'
+                f"A search for words does not read the fields of bytes in {as_code(topic)}. To "
+                "find a text "
+                'there, search for `secret_regex=<"TEXT">`. An erasure always reads these fields.'
             ]
     return []
 

@@ -26,6 +26,7 @@ from millstream_server.logs.derived_fields.fields import (
     field_for,
 )
 from millstream_server.logs.fields.own_values.levels import LEVEL
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.language.needs import Need, need_to_match, needs_of
 from millstream_server.search.language.parser import extractions_in, parse_query, split_positions
 from millstream_server.search.language.positions import POSITION_NAMES
@@ -51,7 +52,11 @@ _MISSPELT_LENGTH_MIN = 4
 # Names often contain - and /, so these count only between spaces.
 _EXPRESSION = re.compile(r"\w(?:\s*[*+]\s*|\s+[-/]\s+)\w")
 # The parts of the query language that a missing field of each name probably stands for.
-_INTENDED = {"route": ROUTE, "pattern": PATTERN, "word": "word=<…>, with the angle brackets"}
+_INTENDED = {
+    "route": as_code(ROUTE),
+    "pattern": as_code(PATTERN),
+    "word": "`word=<…>`, with the angle brackets",
+}
 
 
 class _Topic:
@@ -199,28 +204,33 @@ class FieldDiagnosis:
         return [old_scan_warning(_listed(sorted(self._topics_of_old_leaders)))]
 
     def _predicate(self, need: Need) -> str:
-        name = quoted_name(need.shown_name)
+        name = as_code(quoted_name(need.shown_name))
         derived = derived_field(need.name)
         if derived and need.kind == "match":
-            return f"matches {derived.extractions[0].term}. Letter case and punctuation must agree."
+            return (
+                f"matches {as_code(derived.extractions[0].term)}. Letter case and punctuation must "
+                "agree."
+            )
         if need.kind == "field" and isinstance(derived, KeyField):
             member = quoted_name(derived.source.name)
-            return f"has a key that is a JSON object with the member {member}."
+            return f"has a key that is a JSON object with the member {as_code(member)}."
         if need.kind == "level":
             where = "" if need.name == LEVEL.name else f" in the field {name}"
-            return f"has a known level{where}. Search such lines for a word instead, such as error."
+            return (
+                f"has a known level{where}. Search such lines for a word instead, such as `error`."
+            )
         if need.kind == "number":
             others = _suggestion(need.shown_name, self._numeric_names, "Fields with numbers")
             return f"has a number in the field {name}.{others}"
         if need.shown_name == ROUTE:
             return (
-                f"has {ROUTE}, which needs a field such as path or url, or a message such as "
-                "GET /orders/17. A parser or an extraction can supply the field path."
+                f"has {as_code(ROUTE)}, which needs a field such as `path` or `url`, or a message "
+                "such as `GET /orders/17`. A parser or an extraction can supply the field `path`."
             )
         if need.shown_name == DURATION:
             return (
-                f"has {DURATION}, which needs a field with a unit, such as duration_ms=12 or "
-                "latency=0.5s, or a message such as GET /orders took 12 ms."
+                f"has {as_code(DURATION)}, which needs a field with a unit, such as "
+                "`duration_ms=12` or `latency=0.5s`, or a message such as `GET /orders took 12 ms`."
             )
         if need.shown_name in POSITION_NAMES:
             return (
@@ -258,7 +268,7 @@ def _suggestion(wanted: str, known: set[str], subject: str) -> str:
     similar += [name for name in names if _is_part(wanted, name) or _is_part(name, wanted)]
     chosen = [names[name] for name in dict.fromkeys(similar)][:_SIMILAR_MAX]
     if chosen:
-        return f" Did you mean {' or '.join(chosen)}?"
+        return f" Did you mean {listed_as_code(chosen, ' or ')}?"
     return f" {subject} include {_listed(list(names.values()))}." if names else ""
 
 
@@ -281,4 +291,4 @@ def _is_part(part: str, name: str) -> bool:
 
 def _listed(names: Sequence[str]) -> str:
     rest = f" and {len(names) - _LISTED_MAX:,} more" if len(names) > _LISTED_MAX else ""
-    return ", ".join(names[:_LISTED_MAX]) + rest
+    return listed_as_code(names[:_LISTED_MAX]) + rest

@@ -11,6 +11,7 @@ from functools import cache
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import extracted_names
 from millstream_server.logs.fields.traces.spans import SPAN_FILTER, SPAN_FILTER_FIELDS
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.language.parser import (
     QueryError,
@@ -36,7 +37,7 @@ class HiddenSpans:
     def _narrow(self) -> None:
         extracted = SPAN_FILTER_FIELDS.intersection(extracted_names(extractions_in(self._query)))
         if extracted:
-            self._obstacle = f"an extraction redefines the field {min(extracted)}"
+            self._obstacle = f"an extraction redefines the field {as_code(min(extracted))}"
             return
         try:
             self._narrowed = with_condition(self._query, SPAN_FILTER)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import with_extractions
 from millstream_server.logs.fields.extraction.names import KEY
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.language.needs import Need, needs_of
 from millstream_server.search.language.parser import (
     QueryError,
@@ -91,24 +92,24 @@ def _causes(query: str) -> Iterator[_Cause]:
             continue
         need = needs[-1]
         if isinstance(term, Equals) and need.name in _SOURCES:
-            advice = f"Check the spelling. A count by {need.name} lists the values."
-            yield _Cause((need.probe,), text, f"has {text}. {advice}")
+            advice = f"Check the spelling. A count by {as_code(need.name)} lists the values."
+            yield _Cause((need.probe,), text, f"has {as_code(text)}. {advice}")
         if isinstance(term, Equals) and need.name == KEY and "{" not in text:
-            advice = "Some keys are JSON objects, whose members are named as in @key.id=7."
-            yield _Cause((_OBJECT_KEYS,), text, f"has {text}. {advice}")
+            advice = "Some keys are JSON objects, whose members are named as in `@key.id=7`."
+            yield _Cause((_OBJECT_KEYS,), text, f"has {as_code(text)}. {advice}")
         others = [other for other, _ in terms if other != text]
         if others:
             selection = with_extractions(" AND ".join(others), extractions_in(query))
-            predicate = f"that matches {' '.join(others)} has {_lack(need)}"
+            predicate = f"that matches {as_code(' '.join(others))} has {_lack(need)}"
             yield _Cause((need.probe, selection), f"{selection} AND ({need.probe})", predicate)
 
 
 def _lack(need: Need) -> str:
     if need.kind == "level":
-        return "a known level. Search such lines for a word instead, such as error."
+        return "a known level. Search such lines for a word instead, such as `error`."
     number = "a number in " if need.kind == "number" else ""
     return (
-        f"{number}the field {quoted_name(need.shown_name)}. "
+        f"{number}the field {as_code(quoted_name(need.shown_name))}. "
         "Leave it out to see the fields of such lines."
     )
 

@@ -21,6 +21,7 @@ from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.own_values.levels import LEVEL
 from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.log_topics import LogTopics, selects
 from millstream_server.search.language.parser import QueryError, required_terms
 from millstream_server.search.terms.levels import ComparesLevel
@@ -171,7 +172,7 @@ def _description(periods: Sequence[_Period]) -> str:
     effects = list(map(_effect, periods[:_DESCRIBED_DEFINITIONS_MAX]))
     if len(periods) > len(effects):
         effects.append("had earlier definitions")
-    return f"The policy {periods[0].policy.name} {', and '.join(effects)}."
+    return f"The policy {as_code(periods[0].policy.name)} {', and '.join(effects)}."
 
 
 def _effect(period: _Period) -> str:
@@ -179,7 +180,7 @@ def _effect(period: _Period) -> str:
     condition = " ".join(policy.where.split())
     if len(condition) > _CONDITION_LENGTH_MAX:
         condition = f"{condition[:_CONDITION_LENGTH_MAX]}…"
-    lines = f"the lines with `{condition}`" if condition else "all lines"
+    lines = f"the lines with {as_code(condition)}" if condition else "all lines"
     action = f"dropped {lines}"
     if policy.HasField("sample"):
         action = f"kept only {100 * policy.sample.kept_share:g}% of {lines}"

@@ -3,6 +3,7 @@
 from collections import Counter
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.text.code_spans import as_code
 
 # Decoding this much Avro takes a few seconds.
 _LARGE_BYTES = 32 << 20
@@ -23,8 +24,8 @@ class SealingNote:
     def notes(self) -> list[str]:
         """A sentence about the topic that has cost the most, if it is large."""
         return [
-            f"The topic {topic} is not sealed, so this search read its records without an index. "
-            f"For faster searches, run `millstream topic alter-config {topic} --set "
+            f"The topic {as_code(topic)} is not sealed, so this search read its records without an "
+            f"index. For faster searches, run `millstream topic alter-config {topic} --set "
             "seal.enable=true`."
             for topic, size_bytes in self._scanned_bytes.most_common(1)
             if size_bytes >= _LARGE_BYTES

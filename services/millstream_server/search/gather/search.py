@@ -19,6 +19,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.logs.parsers.topic_parsers import parsers_for
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.bytes_note import bytes_notes
 from millstream_server.search.gather.context import SearchContext
@@ -476,7 +477,7 @@ def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:
     hidden = [partition for partition in ranges if partition.has_open_transaction]
     if not hidden:
         return []
-    where = f"{hidden[0].topic}:{hidden[0].number}"
+    where = as_code(f"{hidden[0].topic}:{hidden[0].number}")
     if len(hidden) > 1:
         where = f"{len(hidden)} partitions, such as {where},"
     return [

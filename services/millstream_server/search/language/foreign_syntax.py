@@ -8,6 +8,7 @@ import re
 from typing import NamedTuple
 
 from millstream_server.logs.formats.level_names import LEVELS
+from millstream_server.runtime.text.code_spans import as_code
 
 LEVEL_NAMES = ", ".join(names[0] for names in LEVELS)
 _QUOTE_IT = "to search for this text, quote it"
@@ -45,29 +46,30 @@ _MISTAKES = [
 _HABITS = [
     (re.compile(pattern), advice)
     for pattern, advice in (
-        (rf"{_FIELD}\s++(?i:not\s++in)\s*+[(\[]", r"To exclude values, write NOT \1 in (a, b)."),
+        (rf"{_FIELD}\s++(?i:not\s++in)\s*+[(\[]", r"To exclude values, write `NOT \1 in (a, b)`."),
         (
             rf"{_FIELD}(?::|\s++)(?i:in)\s*+[(\[]",
-            r"Write \1=a for one value, and \1 in (a, b) for several.",
+            r"Write `\1=a` for one value, and `\1 in (a, b)` for several.",
         ),
         (
             rf"{_FIELD}\s++(?:LIKE|CONTAINS|(?:like|contains)(?=\s++[\"'%]))\s",
-            r"To find a part of a field, write \1=*text*.",
+            r"To find a part of a field, write `\1=*text*`.",
         ),
-        (rf"{_FIELD}\s++(?i:between)\s++\d", r"Write a range as \1>=a \1<=b."),
+        (rf"{_FIELD}\s++(?i:between)\s++\d", r"Write a range as `\1>=a \1<=b`."),
         (
             rf"{_FIELD}\s++IS\s++(?:NOT\s++)?NULL",
-            r"\1=* finds the lines with a value in the field.",
+            r"`\1=*` finds the lines with a value in the field.",
         ),
-        (rf"_exists_:{_FIELD}", r"Did you mean \1=*?"),
+        (rf"_exists_:{_FIELD}", r"Did you mean `\1=*`?"),
         (
             rf"{_FIELD}:(?:\s++(?!(?:AND|OR|NOT)\b)|(?=[/\"]))(?!//)"
             rf"(\"[^\"]{{0,60}}\"|[^\s()]{{1,60}})",
-            r"'\1:' is searched as text. Did you mean \1=\2?",
+            r"`\1:` is searched as text. Did you mean `\1=\2`?",
         ),
         (
             r"\|\s*+(?:json|logfmt|pattern|regexp|unpack\w*|line_format|stats|where|grep|sort)\b",
-            "A query has no pipes. Fields need no parser, so write conditions such as status>=500.",
+            "A query has no pipes. Fields need no parser, "
+            "so write conditions such as `status>=500`.",
         ),
         (
             r"(?:\w{1,20}_over_time|rate|sum|topk)\s*+(?:by\s*+\(|\([\w(, ]{0,60}\{)",
@@ -75,28 +77,29 @@ _HABITS = [
         ),
         (
             rf"\{{?[\"']{_FIELD}[\"']\s*+:",
-            r"Words do not match the names of JSON fields. Write \1=value, or \1=* for any value.",
+            r"Words do not match the names of JSON fields. "
+            r"Write `\1=value`, or `\1=*` for any value.",
         ),
-        (rf"\.{_FIELD}\s*+[=!<>]", r"Write the field \1 without the dot before it."),
-        (rf"[-!]{_FIELD}:([^\s()]{{1,60}})", r"To exclude lines, write \1!=\2."),
+        (rf"\.{_FIELD}\s*+[=!<>]", r"Write the field `\1` without the dot before it."),
+        (rf"[-!]{_FIELD}:([^\s()]{{1,60}})", r"To exclude lines, write `\1!=\2`."),
         (
             r"(?<=[\"']),",
-            "Separate terms with spaces. For a list of values, write field in (a, b).",
+            "Separate terms with spaces. For a list of values, write `field in (a, b)`.",
         ),
         (r"[\w.-]++\s++<\w++>", "< compares a field. To search for <text>, put it in quotes."),
         (
             r"([\w.@/-]{1,60}(?:->|>>|<<|<-(?![\d.]))[^\s()\"']{0,60})",
-            r'\1 compares a field. To search for this text, put it in quotes: "\1".',
+            r'`\1` compares a field. To search for this text, put it in quotes: `"\1"`.',
         ),
         (
             r"(?:\\[b<]|word[(:])([\w.-]{1,60}+)(?:\\[b>]|\))?(?![^\s)])",
-            r"To find a whole word, write word=<\1>.",
+            r"To find a whole word, write `word=<\1>`.",
         ),
         (r"\+[^\W\d]", "A line must match every term, so leave out the +."),
         (r"`[^`]++`", "Backticks are searched as text. Put a phrase in double quotes."),
         (
             r"/([^\s/]{0,60}[\\\[^$][^\s/]{0,60})/(?!\S)",
-            r'For a regular expression, write message~"\1".',
+            r'For a regular expression, write `message~"\1"`.',
         ),
     )
 ]
@@ -162,9 +165,10 @@ def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
     if word in ("or", "and") and is_between_terms:
         advice = f"Did you mean {word.upper()}, in capitals?"
     elif found := _EXCLUSION.fullmatch(word):
-        advice = f"To exclude lines, write NOT {found['term']}."
+        advice = f"To exclude lines, write {as_code('NOT ' + found['term'])}."
     elif found := _WITH_COLON.fullmatch(word):
-        advice = f"Did you mean {found['field']}={found['value'].removeprefix('=')}?"
+        condition = f"{found['field']}={found['value'].removeprefix('=')}"
+        advice = f"Did you mean {as_code(condition)}?"
     elif "|" in word:
         advice = "For alternatives, write OR between the words."
     elif "&&" in word:
@@ -172,33 +176,37 @@ def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
     elif ".*" in word or ".+" in word:
         wildcards = word.replace(".*", "*").replace(".+", "*")
         if _REGEX_SIGNS.isdisjoint(wildcards):
-            advice = f"The wildcard is *, so write {wildcards}."
+            advice = f"The wildcard is *, so write {as_code(wildcards)}."
         else:
-            advice = f"A regular expression searches only one field, as in message~{word}."
-        return f"The dot in {word} matches only a dot. {advice}"
+            advice = (
+                f"A regular expression searches only one field, as in {as_code(f'message~{word}')}."
+            )
+        return f"The dot in {as_code(word)} matches only a dot. {advice}"
     else:
         return None
-    return f"'{word}' is searched as text. {advice}"
+    return f"{as_code(word)} is searched as text. {advice}"
 
 
 def hint_about_value(field: str, value: str) -> str | None:
     """Return a hint about the unquoted value of ``field=value``, if it needs one."""
     field = _shortened(field)
     value = _shortened(value)
-    as_text = f"{field}={value} is compared as one value."
+    term = as_code(f"{field}={value}")
+    as_text = f"{term} is compared as one value."
     if "," in value or (value.startswith("[") and value.endswith("]")):
         items = list(filter(None, value.strip("()[]{}").split(",")))
         listed = ", ".join(items) if len(items) > 1 else "a, b"
-        return f"{as_text} For a list of values, write {field} in ({listed})."
+        return f"{as_text} For a list of values, write {as_code(f'{field} in ({listed})')}."
     found = _RANGE.fullmatch(value)
     if found and int(found[1]) < int(found[2]):
-        return f"{as_text} For a range, write {field}>={found[1]} {field}<={found[2]}."
+        bounds = f"{field}>={found[1]} {field}<={found[2]}"
+        return f"{as_text} For a range, write {as_code(bounds)}."
     if value.endswith("?") or (value.startswith("%") and value.endswith("%")):
         return f"{as_text} The only wildcard is *."
     # A final `.*` is usual in a pattern for dotted names, as in `logger=app.*`.
     if "|" not in value and ".*" not in value.removesuffix(".*"):
         return None
-    return f"{field}={value} is not a regular expression. Did you mean {field}~{value}?"
+    return f"{term} is not a regular expression. Did you mean {as_code(f'{field}~{value}')}?"
 
 
 def hint_about_path(value: str) -> str | None:
@@ -206,7 +214,8 @@ def hint_about_path(value: str) -> str | None:
     path, _, query = map(_shortened, value.partition("?"))
     if not (path and query):
         return None
-    return f"In access logs, path ends before the ?. Did you mean path={path} query={query}?"
+    meant = as_code(f"path={path} query={query}")
+    return f"In access logs, `path` ends before the `?`. Did you mean {meant}?"
 
 
 def hint_about_level(value: str) -> str:

@@ -8,6 +8,7 @@ import re
 from typing import NamedTuple
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.scan.messages import BITMAP_OFFSETS
 
 _WARNING = re.compile(r"[\d,]+ records? could not be decoded")
@@ -22,7 +23,8 @@ class UnreadableRecord(NamedTuple):
     reason: str
 
     def __str__(self) -> str:
-        return f"{self.topic}:{self.partition}@{self.offset}: {self.reason.removesuffix('.')}"
+        place = as_code(f"{self.topic}:{self.partition}@{self.offset}")
+        return f"{place}: {self.reason.removesuffix('.')}"
 
 
 class UnreadableTally:

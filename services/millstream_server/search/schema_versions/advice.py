@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 from millstream_server.logs.derived_fields.fields import WRITTEN_PREFIX, shown_name_of
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsing.numbers import number_in
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.language.parser import spelled_terms, split_positions
 from millstream_server.search.schema_versions.model import ANY_KEY, FieldChange
 from millstream_server.search.statistics.names import parse_statistic, with_field
@@ -34,9 +35,9 @@ class Uses(Protocol):
         """Describe each use that misreads some versions. Each text begins with ``cause_of``."""
 
 
-def version_warning(topic: str, text: str) -> str:
+def version_warning(topics: str, text: str) -> str:
     """Return a warning that says something about some versions of a topic's schema."""
-    return f"{_BEGINNING}{topic} {text}"
+    return f"{_BEGINNING}{topics} {text}"
 
 
 def is_version_warning(text: str) -> bool:
@@ -135,8 +136,11 @@ class FieldUses:
         if default:
             terms.append(_presence(names) if matches_absence else _absence(names))
         effect = "may wrongly match" if matches_absence else "misses"
-        covering = (" AND " if matches_absence else " OR ").join(terms)
-        return f"{terms[0]} {effect} their records. To cover all versions, write ({covering})"
+        covering = f"({(' AND ' if matches_absence else ' OR ').join(terms)})"
+        return (
+            f"{as_code(terms[0])} {effect} their records. To cover all versions, write "
+            f"{as_code(covering)}"
+        )
 
     def _of_fields(self, changes: Sequence[FieldChange]) -> Iterator[str]:
         for name in self._fields:
@@ -146,7 +150,7 @@ class FieldUses:
             elif not set(names) <= set(self._fields):
                 yield (
                     f"{cause_of(names, ())}. Their records have no value here. Name "
-                    f"{' and '.join(map(quoted_name, names))}, or use {SQL}."
+                    f"{listed_as_code(map(quoted_name, names), ' and ')}, or use {SQL}."
                 )
 
     def _of_statistics(self, changes: Sequence[FieldChange]) -> Iterator[str]:
@@ -156,12 +160,12 @@ class FieldUses:
             if statistic.function == "sum" and not any(map(number_in, default)):
                 default = ()
             if default:
-                yield f"{cause_of(names, default)}. {text} omits their records. Use {SQL}."
+                yield f"{cause_of(names, default)}. {as_code(text)} omits their records. Use {SQL}."
             elif not all(statistic._replace(field=name) in parsed for name in names[1:]):
-                others = " and ".join(with_field(text, name) for name in names[1:])
+                others = listed_as_code((with_field(text, name) for name in names[1:]), " and ")
                 yield (
-                    f"{cause_of(names, ())}. {text} omits their records. Also compute {others}, or "
-                    f"use {SQL}."
+                    f"{cause_of(names, ())}. {as_code(text)} omits their records. Also compute "
+                    f"{others}, or use {SQL}."
                 )
 
 
@@ -224,10 +228,17 @@ def with_keys(path: str, keys: Sequence[str]) -> list[str]:
 def cause_of(names: Sequence[str], default: Sequence[str]) -> str:
     """Describe the result of ``change_of``."""
     name, *others = map(quoted_name, names)
-    causes = [f"have the field {name} under the name {' or '.join(others)}"] if others else []
+    causes = (
+        [f"have the field {as_code(name)} under the name {listed_as_code(others, ' or ')}"]
+        if others
+        else []
+    )
     if default:
         texts = ", ".join(map(quoted_value, default))
-        causes.append(f"lack the field {name}, and a search does not apply its default {texts}")
+        causes.append(
+            f"lack the field {as_code(name)}, and a search does not apply its default "
+            f"{as_code(texts)}"
+        )
     return ", or ".join(causes)
 
 

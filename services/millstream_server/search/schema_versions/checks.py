@@ -9,6 +9,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX
 from millstream_server.runtime.system.cache_budget import CacheBudget, LruCache
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.schema_versions.advice import Uses, version_warning
 from millstream_server.search.schema_versions.lineages import Lineages
@@ -62,7 +63,7 @@ class SchemaVersionChecks:
                     found = await self._changes_between(registry, ids)
                     changes += map(_of_key, found) if is_key else found
             texts = dict.fromkeys(uses.misreadings(changes)) if changes else ()
-            warnings += (version_warning(topic, text) for text in texts)
+            warnings += (version_warning(as_code(topic), text) for text in texts)
             if len(warnings) >= _WARNINGS_MAX:
                 break
         return warnings[:_WARNINGS_MAX]

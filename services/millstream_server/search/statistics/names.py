@@ -5,6 +5,7 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from millstream_server.logs.derived_fields.fields import INTERNAL_PREFIX
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.terms.values import quoted_name
 
 _CALL = re.compile(r'([\w.]+)\s*\(\s*+(?:"((?:[^"\\]|\\.)+)"\s*|([^"(),]+))\)')
@@ -39,8 +40,10 @@ def with_field(text: str, field: str) -> str:
 def in_words(text: str) -> str:
     """Return a statistic or ``count`` for a message. Only the name ``occurrences``, which the
     Overview uses on the reader's behalf, does not explain itself."""
-    is_clear = text == "count" or parse_statistic(text).function != "occurrences"
-    return text if is_clear else "number of requests"
+    if text == "count":
+        return text
+    is_clear = parse_statistic(text).function != "occurrences"
+    return as_code(text) if is_clear else "number of requests"
 
 
 def parse_statistic(text: str) -> Statistic:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from millstream_protocol.v1.partition_search_service_pb2 import ValueUsage
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.statistics.field_values import FieldValues
 from millstream_server.search.statistics.partial import StatisticsPlan
 from millstream_server.search.terms.values import quoted_name
@@ -25,7 +26,7 @@ def usage_warnings(
 ) -> Iterator[str]:
     """Yield the warnings for a count with hits. The ``explained`` fields are known to be absent."""
     for source, usage in zip(plan.inputs, usages, strict=True):
-        name = quoted_name(source.name)
+        name = as_code(quoted_name(source.name))
         if usage.skipped:
             reason = f"Only numbers count, and {usage.example} is not a number."
             if usage.example in ("'Infinity'", "'-Infinity'", "'NaN'"):

@@ -6,6 +6,7 @@ from operator import attrgetter
 from millstream.v1 import search_traces_pb2 as pb
 from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.logs.formats.times import SECOND_NS
+from millstream_server.runtime.text.code_spans import listed_as_code
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.traces.annotations import Event
 from millstream_server.search.traces.clocks import align_children
@@ -325,4 +326,4 @@ class TraceTree:
 
 def _listed(names: Sequence[str]) -> str:
     rest = f" and {len(names) - _NAMED_MAX:,} more" if len(names) > _NAMED_MAX else ""
-    return ", ".join(names[:_NAMED_MAX]) + rest
+    return listed_as_code(names[:_NAMED_MAX]) + rest

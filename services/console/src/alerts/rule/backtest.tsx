@@ -13,9 +13,10 @@ import { testAlertRule } from "../../api/clients";
 import { counted, duration } from "../../text/numbers";
 import { period } from "../../text/times";
 import { Button } from "../../ui/button";
-import { Loaded, Notice } from "../../ui/states";
-import { valueText } from "../wording";
-import { Firings, Warnings } from "./firings";
+import { Notice } from "../../ui/notices";
+import { Loaded, Warnings } from "../../ui/states";
+import { measureText } from "../wording";
+import { Firings } from "./firings";
 
 const PERIODS = { "1h": "Last hour", "1d": "Last day", "7d": "Last 7 days" };
 
@@ -96,7 +97,7 @@ function Result({ rule, result, onApply }: ResultProps) {
   const { firings, firingsTotal, peakValue, suggestion } = result;
   return (
     <>
-      <Warnings warnings={result.warnings} />
+      <Warnings texts={result.warnings} />
       {suggestion && <Suggestion suggestion={suggestion} onApply={onApply} />}
       <div className="preview">
         <p role="status">
@@ -107,7 +108,7 @@ function Result({ rule, result, onApply }: ResultProps) {
           from {period(Number(result.sinceMs), Number(result.untilMs))}.
           {rule.kind === AlertKind.THRESHOLD &&
             peakValue !== undefined &&
-            ` The highest value was ${valueText(peakValue, result.exactPeakValue)}.`}
+            ` The highest value was ${measureText(peakValue, rule, result.exactPeakValue)}.`}
         </p>
         {firings.length > 0 && (
           <Firings rule={rule} firings={firings} total={firingsTotal} view="test" />

@@ -2,6 +2,7 @@
 
 import { AlertKind } from "@millstream/v1/alert_service_pb";
 import { type ChangeEvent, type Ref, useState } from "react";
+import { unitOf } from "../../logs/chart/statistics";
 import { spanFilterHint } from "../../logs/model/spans";
 import { oneLine } from "../../text/escapes";
 import { Input, Select, TextArea } from "../../ui/fields";
@@ -148,8 +149,10 @@ function Selection(props: Props) {
 
 export function Condition(props: Props) {
   const { draft, onChange } = props;
+  const statistic = draft.statistic.trim();
+  const unit = unitOf(statistic);
   const counted = watchesLines(draft.kind)
-    ? draft.statistic.trim() || "Number of lines"
+    ? (unit ? `${statistic}, in ${unit.symbol}` : statistic) || "Number of lines"
     : "Number of records";
   return (
     <>

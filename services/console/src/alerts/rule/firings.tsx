@@ -1,11 +1,9 @@
 /** The results of evaluating a rule, now or in a test. */
 
 import type { AlertFiring, AlertRule } from "@millstream/v1/alert_service_pb";
-import { sentence } from "../../api/failure";
-import { escaped } from "../../text/escapes";
 import { count, duration } from "../../text/numbers";
 import { dateTime } from "../../text/times";
-import { Notice } from "../../ui/states";
+import { withCode } from "../../ui/notices";
 import { type Column, Table } from "../../ui/table";
 import { watchesLines } from "../kinds";
 import { linesHref, subjectLink } from "../links";
@@ -33,7 +31,7 @@ export function Firings({ rule, firings, total, view }: Props) {
         <a className="wrap" href={subjectLink(group).href}>
           {groupText(group)}
         </a>
-        <small>{escaped(message)}</small>
+        <small>{withCode(message)}</small>
       </span>
     ),
   };
@@ -58,7 +56,7 @@ export function Firings({ rule, firings, total, view }: Props) {
     },
     {
       title: isTest ? "Peak" : "Value",
-      cell: ({ value, exactValue }) => measureText(value, rule.kind, exactValue),
+      cell: ({ value, exactValue }) => measureText(value, rule, exactValue),
       numeric: true,
     },
   ];
@@ -84,12 +82,4 @@ export function Firings({ rule, firings, total, view }: Props) {
       />
     </>
   );
-}
-
-export function Warnings({ warnings }: { warnings: string[] }) {
-  return warnings.map((warning) => (
-    <Notice key={warning} tone="warning">
-      {escaped(sentence(warning))}
-    </Notice>
-  ));
 }

@@ -11,7 +11,8 @@ import { duration } from "../../text/numbers";
 import { dateTime } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Card, Page } from "../../ui/layout";
-import { Empty, Loaded, Notice } from "../../ui/states";
+import { Notice, withCode } from "../../ui/notices";
+import { Empty, Loaded, Warnings } from "../../ui/states";
 import { History } from "../history";
 import { watchesConsumers, watchesLines } from "../kinds";
 import { windowHref } from "../links";
@@ -20,7 +21,7 @@ import { StateBadges } from "../state";
 import { conditionOf, groupText, measureText } from "../wording";
 import { DeleteDialog, MuteDialog, UnmuteDialog } from "./action_dialogs";
 import { Backtest } from "./backtest";
-import { Firings, Warnings } from "./firings";
+import { Firings } from "./firings";
 import { RuleDialog } from "./rule_dialog";
 
 const PARENT = { page: "alerts", title: "Alerts" };
@@ -91,13 +92,13 @@ function Status({ alert: { rule, status, mutedUntilMs, muteReason } }: { alert: 
       {status?.error && (
         <Notice tone={isFailing ? "bad" : "warning"}>
           {isFailing && "The rule cannot be evaluated. "}
-          {escaped(sentence(status.error))}
+          {withCode(sentence(status.error))}
         </Notice>
       )}
       {status?.deliveryError && (
-        <Notice tone="bad">Cannot notify {escaped(status.deliveryError)}</Notice>
+        <Notice tone="bad">Cannot notify {withCode(status.deliveryError)}</Notice>
       )}
-      <Warnings warnings={status?.warnings ?? []} />
+      <Warnings texts={status?.warnings ?? []} />
       {mutedUntilMs > 0 && (
         <Notice tone="info">
           The rule is muted until {dateTime(mutedUntilMs)}.{" "}
@@ -146,7 +147,7 @@ function Definition({ alert, edit }: { alert: StoredAlert; edit: (rule: AlertRul
     Query: rule.query && <code>{escaped(rule.query)}</code>,
     "Last value":
       status?.value !== undefined &&
-      `${measureText(status.value, rule.kind, status.exactValue)} at ${dateTime(status.evaluatedMs)}`,
+      `${measureText(status.value, rule, status.exactValue)} at ${dateTime(status.evaluatedMs)}`,
     Destinations: rule.destinations.join(", ") || "None, so the rule sends no notifications",
     Description: escaped(rule.description),
     Labels: groupText(rule.labels),

@@ -8,7 +8,7 @@ import { escaped } from "../../text/escapes";
 import { Button } from "../../ui/button";
 import { Dialog, FormDialog } from "../../ui/dialog";
 import { Input, textOf } from "../../ui/fields";
-import { Notice } from "../../ui/states";
+import { Notice, withCode } from "../../ui/notices";
 import { toast } from "../../ui/toasts";
 import { TITLE_LENGTH_MAX } from "../model/panel";
 import { replacePanel } from "../queries";
@@ -96,7 +96,7 @@ export function PanelControls({ dashboard, panelKey, title, ...props }: Props) {
       )}
       {move.error && (
         <Dialog title="Moving the panel failed" onClose={move.reset}>
-          <Notice tone="bad">{escaped(failureOf(move.error).message)}</Notice>
+          <Notice tone="bad">{withCode(failureOf(move.error).message)}</Notice>
         </Dialog>
       )}
     </>

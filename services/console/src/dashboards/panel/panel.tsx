@@ -6,19 +6,20 @@ import {
 } from "@millstream/v1/dashboard_service_pb";
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { Search } from "lucide-react";
-import { memo, type ReactNode, useEffect, useId } from "react";
+import { memo, type ReactNode, useId } from "react";
 import { narrowed } from "../../logs/model/query";
 import { ScanProgress } from "../../logs/results/scan_states";
 import { href } from "../../route";
 import type { Store } from "../../store";
 import { escaped } from "../../text/escapes";
+import { NoticeMark, NoticePanel } from "../../ui/notices";
 import { usePacedStore } from "../../ui/pace";
 import { formParams } from "../model/panel";
 import type { Round, Scope } from "../use_round";
 import { FiringAlerts } from "./firing_alerts";
 import { logsHref } from "./parts";
 import { SearchResult } from "./search_result";
-import { type Result, specIn, useResult } from "./use_result";
+import { specIn, useResult } from "./use_result";
 
 interface Props {
   panel: DashboardPanel;
@@ -26,8 +27,6 @@ interface Props {
   scope: Scope;
   /** Missing until the broker has checked the filter. */
   round?: Round;
-  /** Called without a result when the panel is removed. */
-  onResult: (name: string, result?: Result) => void;
   /** The buttons that edit the panel. */
   controls: ReactNode;
 }
@@ -44,12 +43,8 @@ export const Panel = memo(function Panel(props: Props) {
 });
 
 function SearchPanel({ name, ...props }: Props & { name: string }) {
-  const { panel, scope, round, onResult } = props;
+  const { panel, scope, round } = props;
   const { result, progress } = useResult(panel, round);
-  useEffect(() => {
-    onResult(name, result);
-    return () => onResult(name);
-  }, [name, result, onResult]);
   // A panel of routes chooses its query and its statistic itself.
   const found = result?.part;
   const form = { ...formParams(panel), stat: found?.view.statistic ?? panel.statistic };
@@ -76,21 +71,24 @@ function Frame(props: Props & { link: { to: string; label: string }; children: R
   const titleId = useId();
   return (
     <section className="card panel" data-kind={Kind[panel.kind]} aria-labelledby={titleId}>
-      <header>
-        <h2 id={titleId}>{escaped(panel.title)}</h2>
-        <div className="actions">
-          {props.controls}
-          <a
-            className="button quiet square"
-            href={link.to}
-            aria-label={link.label}
-            title={link.label}
-          >
-            <Search aria-hidden />
-          </a>
-        </div>
-      </header>
-      {props.children}
+      <NoticePanel title={panel.title}>
+        <header>
+          <h2 id={titleId}>{escaped(panel.title)}</h2>
+          <div className="actions">
+            <NoticeMark />
+            {props.controls}
+            <a
+              className="button quiet square"
+              href={link.to}
+              aria-label={link.label}
+              title={link.label}
+            >
+              <Search aria-hidden />
+            </a>
+          </div>
+        </header>
+        {props.children}
+      </NoticePanel>
     </section>
   );
 }

@@ -5,7 +5,7 @@ import { type CSSProperties, useMemo } from "react";
 import { GroupChart } from "../../logs/chart/group_chart";
 import { GroupTable } from "../../logs/chart/group_table";
 import { type GroupSeries, graphOf } from "../../logs/chart/series";
-import { countsRequests, figureWriter } from "../../logs/chart/statistics";
+import { countsRequests, figureWriter, statisticLabel } from "../../logs/chart/statistics";
 import type { Axis } from "../../logs/model/buckets";
 import { columnWidth, DEFAULT_COLUMNS, shownColumns } from "../../logs/model/columns";
 import type { Line } from "../../logs/model/line";
@@ -20,6 +20,7 @@ import { escaped } from "../../text/escapes";
 import { count, counted, duration, UNKNOWN } from "../../text/numbers";
 import { day } from "../../text/times";
 import { Swatch } from "../../ui/chart";
+import { PageNotice } from "../../ui/notices";
 import { Table } from "../../ui/table";
 import { Palette } from "../model/palette";
 import { searchParams } from "../model/panel";
@@ -60,11 +61,12 @@ export function PartView({ part, name }: { part: Part; name: string }) {
           rowKey={({ query }) => query}
           empty=""
         />
-        <p className="remark">
-          New means within the last {duration(recentMs)}.
-          {summary.omittedPatterns > 0 &&
-            ` The search has ${counted(summary.omittedPatterns, `more ${noun}`)}.`}
-        </p>
+        {summary.omittedPatterns > 0 && (
+          <p className="remark">
+            The search has {counted(summary.omittedPatterns, `more ${noun}`)}.
+          </p>
+        )}
+        <PageNotice tone="note" text={`New means within the last ${duration(recentMs)}.`} />
       </div>
     );
   }
@@ -91,7 +93,9 @@ export function Figure(props: Search & { group?: SearchCount; isIncomplete: bool
     <a className="panel-number" href={logsHref(spec)}>
       <b>{text}</b>{" "}
       <small>
-        {countsRequests(view.statistic) ? "requests" : escaped(view.statistic) || "lines"}
+        {countsRequests(view.statistic)
+          ? "requests"
+          : escaped(statisticLabel(view.statistic)) || "lines"}
       </small>
     </a>
   );

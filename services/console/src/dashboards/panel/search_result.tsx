@@ -12,17 +12,17 @@ import { ScanNotices } from "../../logs/results/scan_states";
 import { unreadableSummary } from "../../logs/search/remarks";
 import { RemovalNote } from "../../policies/removal_note";
 import { escaped } from "../../text/escapes";
-import { Notice, Skeleton } from "../../ui/states";
+import { counted } from "../../text/numbers";
+import { PageNotice, PageNotices, withCode } from "../../ui/notices";
+import { Skeleton } from "../../ui/states";
 import { viewOfPanel } from "../model/panel";
-import { Figure, PartView } from "./parts";
+import { Figure, logsHref, PartView } from "./parts";
 import type { Result } from "./use_result";
 
-const NEEDS_DURATION = (
-  <>
-    Add <code>$request_time</code> to the end of nginx's <code>log_format</code>, or log a field
-    with a unit, such as <code>duration_ms</code>.
-  </>
-);
+const NO_DURATIONS =
+  "These are the busiest routes, because their lines have no duration. Add `$request_time` to the " +
+  "end of nginx's `log_format`, or log a field with a unit, such as `duration_ms`.";
+const HIDDEN_TOPICS = "The figures cover the topics that you may read. Others are left out.";
 
 interface Props {
   panel: DashboardPanel;
@@ -34,7 +34,7 @@ interface Props {
 /** The progress of searches and the results of other panels do not render it again. */
 export const SearchResult = memo(function SearchResult({ panel, result, name }: Props) {
   if (!result) return <Skeleton rows={panel.kind === Kind.NUMBER ? 1 : 4} />;
-  if (result.failure) return <Notice tone="bad">{escaped(result.failure.message)}</Notice>;
+  if (result.failure) return <PageNotice tone="bad" text={result.failure.message} />;
   const { part, progress } = result;
   const isIncomplete = Boolean(progress?.failures.length);
   if (progress?.partitionsTotal === 0) return <NoTopics progress={progress} />;
@@ -57,25 +57,23 @@ export const SearchResult = memo(function SearchResult({ panel, result, name }: 
         </p>
       )}
       {part && panel.kind === Kind.ROUTES && !part.view.statistic && (
-        <p className="remark">
-          These are the busiest routes, because their lines have no duration. {NEEDS_DURATION}
-        </p>
+        <PageNotice tone="note" text={NO_DURATIONS} />
       )}
-      {progress?.hidesSpans && <p className="remark">Spans are left out unless they failed.</p>}
       {part && <Cut {...result} />}
+      {progress?.hidesSpans && (
+        <PageNotice tone="note" text="Spans are left out unless they failed." />
+      )}
+      {progress?.warnings.some(isAboutHiddenTopics) && (
+        <PageNotice tone="note" text={HIDDEN_TOPICS} />
+      )}
       <Unreadable {...result} />
+      <PageNotices tone="note" texts={progress?.notes ?? []} />
       <RemovalNote policies={progress?.removingPolicies ?? []} />
     </>
   );
 });
 
-/** True if the viewer may not read some of the topics. The dashboard says so once for all panels. */
-export function leavesOutTopics({ progress }: Result): boolean {
-  return progress?.warnings.some(isAboutHiddenTopics) ?? false;
-}
-
-/** A panel without routes explains that itself, so it omits the warning about that field. The
- * dashboard shows the advice of all panels once. */
+/** A panel without routes explains that itself, so it omits the warning about that field. */
 function Notices({ progress, part, kind }: Result & { kind: Kind }) {
   if (!progress) return null;
   const isExplained = kind === Kind.ROUTES && !part;
@@ -84,36 +82,40 @@ function Notices({ progress, part, kind }: Result & { kind: Kind }) {
   const warnings = [...texts]
     .filter((text) => !isAboutHiddenTopics(text) && !unreadableSummary(text))
     .filter((text) => !progress.notes.includes(text))
-    .filter((text) => !(isExplained && text.includes("has @route")));
+    .filter((text) => !(isExplained && /has `?@route/.test(text)));
   return (
     <ScanNotices scan={{ activity: "idle", progress: { ...progress, warnings, notes: [] } }} />
   );
 }
 
-/** Every panel of a topic has this warning, so its reasons are folded. */
+/** The reasons are long, so they are folded. */
 function Unreadable({ progress }: Result) {
   const warning = progress?.warnings.find(unreadableSummary);
   if (!warning) return null;
-  return (
-    <details className="remark unreadable">
-      <summary>{unreadableSummary(warning)}</summary>
-      {escaped(sentence(warning))}
-    </details>
-  );
+  const text = `${unreadableSummary(warning)}.`;
+  return <PageNotice tone="warning" text={text} details={[sentence(warning)]} />;
 }
 
-/** A graph or a table looks complete, unless it says that groups are missing. */
-function Cut({ progress }: Result) {
+/** A result looks complete, unless its caption says that groups or lines are missing. */
+function Cut({ progress, part }: Result) {
+  if (part && "lines" in part && progress?.limitReached) {
+    const newest = counted(part.lines.length, "line");
+    return (
+      <p className="remark">
+        These are the newest {newest}. <a href={logsHref(part.spec)}>Count and show all lines</a>
+      </p>
+    );
+  }
   const message = progress?.cut?.message;
   if (!message || progress.warnings.includes(message)) return null;
-  return <p className="remark">{escaped(sentence(message))}</p>;
+  return <p className="remark">{withCode(sentence(message))}</p>;
 }
 
 function NoTopics({ progress }: { progress: SearchProgress }) {
   const reasons = [...new Set([...progress.warnings, ...progress.hints])].map(sentence);
   return (
     <p className="panel-empty">
-      {escaped(reasons.join(" ")) || "There are no logs yet."} Send lines with{" "}
+      {withCode(reasons.join(" ") || "There are no logs yet.")} Send lines with{" "}
       <code>millstream ship</code>.
     </p>
   );

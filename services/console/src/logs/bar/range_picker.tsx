@@ -7,7 +7,7 @@ import { HOUR_MS, inputTime, period as periodText, zone } from "../../text/times
 import { Button } from "../../ui/button";
 import { Dialog } from "../../ui/dialog";
 import { Input, textOf } from "../../ui/fields";
-import { Notice } from "../../ui/states";
+import { Notice } from "../../ui/notices";
 import { ALL_TIME, type Period, periodParams, type Spec } from "../model/spec";
 
 const PRESETS = new Map([

@@ -13,7 +13,8 @@ import { escaped } from "../../text/escapes";
 import { Button } from "../../ui/button";
 import { Dialog } from "../../ui/dialog";
 import { Input } from "../../ui/fields";
-import { Loaded, Notice } from "../../ui/states";
+import { Notice, withCode } from "../../ui/notices";
+import { Loaded } from "../../ui/states";
 import { toast } from "../../ui/toasts";
 import { ALL_TIME, specOf } from "../model/spec";
 import { TABS, viewOf, viewParams } from "../model/view";
@@ -128,7 +129,7 @@ export function SavedDialog({ onClose }: { onClose: () => void }) {
       <SharingNote topics={specOf(params).topics} />
       {failure && (
         <Notice tone="bad">
-          {escaped(failure.message)}
+          {withCode(failure.message)}
           {failure.indeterminate && " The change may have taken effect."}
         </Notice>
       )}

@@ -4,11 +4,11 @@ import type { FieldSummary } from "@millstream/v1/search_fields_pb";
 import { Sigma } from "lucide-react";
 import { useMemo } from "react";
 import { sentence } from "../../api/failure";
-import { escaped } from "../../text/escapes";
 import { decimal } from "../../text/numbers";
+import { NoticePanel, withCode } from "../../ui/notices";
 import { Empty } from "../../ui/states";
 import { rangeParams } from "../model/spec";
-import type { View } from "../model/view";
+import { TABS, type View } from "../model/view";
 import { linesHref } from "../navigation";
 import { exclusionColumn } from "../results/exclusion";
 import { ScanNotices, Unfinished } from "../results/scan_states";
@@ -31,7 +31,9 @@ export function ChartTab({ fields, ...props }: Props & { fields: readonly FieldS
     <>
       <ChartControls search={props.search} view={props.view} fields={fields} />
       <div className="view groups">
-        <ScanNotices scan={props.scan} search={props.search} />
+        <NoticePanel title={TABS.chart}>
+          <ScanNotices scan={props.scan} search={props.search} />
+        </NoticePanel>
         <Result {...props} />
       </div>
     </>
@@ -50,12 +52,12 @@ function Result({ scan, search, query, view }: Props) {
   const cut = progress?.cut?.message;
   const certainty = /^(distinct|occurrences)/.test(view.statistic) ? " in 99 of 100 cases" : "";
   const remarks = [
-    cut && !progress.warnings.includes(cut) && escaped(sentence(cut)),
+    cut && !progress.warnings.includes(cut) && sentence(cut),
     error && `Values are approximate, within ${decimal(100 * error)}%${certainty}.`,
   ].filter(Boolean);
   return (
     <>
-      {remarks.length > 0 && <p role="note">{remarks.join(" ")}</p>}
+      {remarks.length > 0 && <p role="note">{withCode(remarks.join(" "))}</p>}
       {view.asTable ? (
         <GroupTable
           groups={groups}

@@ -2,14 +2,15 @@
 
 import { navigate, type Params } from "../../route";
 import { escaped } from "../../text/escapes";
-import { counted, decimal, duration } from "../../text/numbers";
+import { compact, counted, decimal, duration } from "../../text/numbers";
 import { Chart } from "../../ui/chart";
-import { Notice } from "../../ui/states";
+import { PageNotice } from "../../ui/notices";
 import type { Axis } from "../model/buckets";
 import { periodParams, type Spec, zoomParams } from "../model/spec";
 import { changeSearch } from "../navigation";
 import type { Graph } from "./series";
-import { isCount, statisticLabel } from "./statistics";
+import { isCount, statisticLabel, unitOf } from "./statistics";
+import { durationIn } from "./units";
 
 interface Props {
   graph: Graph;
@@ -28,6 +29,7 @@ export function chartTitle(statistic: string, axis: Axis): string {
 
 export function GroupChart({ graph, axis, pinned, statistic, height, hrefOf }: Props) {
   const { timesMs, series, distantLines } = graph;
+  const unit = unitOf(statistic);
 
   /** The first and the last bucket may reach beyond the searched time. */
   function showLines(startMs: number, condition = "") {
@@ -40,10 +42,10 @@ export function GroupChart({ graph, axis, pinned, statistic, height, hrefOf }: P
   return (
     <>
       {distantLines > 0 && (
-        <Notice tone="warning">
-          The graph omits {counted(distantLines, "line")} with a time far from this range. The table
-          includes all lines.
-        </Notice>
+        <PageNotice
+          tone="warning"
+          text={`The graph omits ${counted(distantLines, "line")} with a time far from this range. The table includes all lines.`}
+        />
       )}
       <Chart
         label={chartTitle(statistic, axis)}
@@ -51,7 +53,8 @@ export function GroupChart({ graph, axis, pinned, statistic, height, hrefOf }: P
         series={series}
         barMs={isCount(statistic) ? axis.intervalMs : undefined}
         dotted={!isCount(statistic)}
-        format={decimal}
+        format={(value) => durationIn(unit, value) ?? decimal(value)}
+        formatTick={(value) => durationIn(unit, value) ?? compact(value)}
         height={height}
         onSelect={(fromMs, toMs) => changeSearch(zoomParams(fromMs, toMs))}
         onPick={(point) =>

@@ -1,8 +1,10 @@
 /** The names of statistics, such as `p95(duration_ms)`, and their results. */
 
 import type { SearchCount, SearchStatistic } from "@millstream/v1/search_service_pb";
-import { allDigits, count, decimal } from "../../text/numbers";
+import { allDigits, count, decimal, significant, UNKNOWN } from "../../text/numbers";
+import { DURATION } from "../model/line";
 import { nameInQuery, unquoted } from "../model/query";
+import { durationIn, type TimeUnit, unitOfField } from "./units";
 
 /** The functions to choose from. A URL may also name another percentile. */
 export const FUNCTIONS = new Map([
@@ -17,6 +19,7 @@ export const FUNCTIONS = new Map([
   ["occurrences", "Requests, by an ID"],
 ]);
 
+const COUNTING_FUNCTIONS = ["distinct", "occurrences"];
 const EXACT_FUNCTIONS = ["sum", "min", "max"];
 // Amounts of money have up to this many decimals. Longer fractions are not padded.
 const PADDED_DECIMALS_MAX = 4;
@@ -36,7 +39,15 @@ export function countsRequests(text: string): boolean {
 
 /** Returns the name of a statistic as a label shows it. It is empty for a count of lines. */
 export function statisticLabel(text: string): string {
-  return countsRequests(text) ? "Requests" : text;
+  const { name, field } = parseStatistic(text);
+  if (countsRequests(text)) return "Requests";
+  return field === DURATION && unitOf(text) ? `${name} duration` : text;
+}
+
+/** Returns the unit of a statistic's results, if they are durations. */
+export function unitOf(text: string): TimeUnit | undefined {
+  const { name, field } = parseStatistic(text);
+  return COUNTING_FUNCTIONS.includes(name) ? undefined : unitOfField(field);
 }
 
 /** True for a count of lines or of requests, which a graph shows as bars. */
@@ -51,10 +62,12 @@ export function digitsOf(result: SearchStatistic | undefined): string | undefine
 
 /**
  * Returns a function that writes a group's result of the statistic `text`, or its count without one.
- * Exact results are not rounded, and get the same number of decimals in all `groups`.
+ * A duration gets a unit. Other exact results are not rounded, and get the same number of decimals
+ * in all `groups`.
  */
 export function figureWriter(groups: readonly SearchCount[], text: string) {
   const isExact = EXACT_FUNCTIONS.includes(parseStatistic(text).name);
+  const unit = unitOf(text);
   const decimals = groups.reduce((most, { statistics: [result] }) => {
     return Math.max(most, /\.(\d+)$/.exec(digitsOf(result) ?? "")?.[1]?.length ?? 0);
   }, 0);
@@ -65,11 +78,13 @@ export function figureWriter(groups: readonly SearchCount[], text: string) {
   };
   return ({ statistics: [result], count: lines }: SearchCount): string => {
     if (!text) return count(lines);
-    const digits = digitsOf(result);
-    if (digits && isExact) return allDigits(padded(digits));
     const { value, relativeError } = result ?? {};
-    const isRounded = relativeError || Math.abs(value ?? 0) > Number.MAX_SAFE_INTEGER;
-    return `${isRounded ? "≈ " : ""}${decimal(value)}`;
+    if (value === undefined) return UNKNOWN;
+    const duration = durationIn(unit, value);
+    if (relativeError) return `≈ ${duration ?? significant(value)}`;
+    if (duration) return duration;
+    if (isExact) return allDigits(padded(digitsOf(result) ?? ""));
+    return `${Math.abs(value) > Number.MAX_SAFE_INTEGER ? "≈ " : ""}${decimal(value)}`;
   };
 }
 

@@ -5,6 +5,7 @@ import { useCallback, useMemo, useRef, useState } from "react";
 import { setParams, useRoute } from "../../route";
 import { count, counted } from "../../text/numbers";
 import { Button } from "../../ui/button";
+import { NoticePanel } from "../../ui/notices";
 import { Skeleton } from "../../ui/states";
 import { ranked } from "../model/ranking";
 import { joinNames, namesParam, splitNames, toggled, type View } from "../model/view";
@@ -60,7 +61,9 @@ export function FieldList({ scan, search, view, onLeave }: Props) {
         />
       </label>
       <div className="field-entries">
-        <ScanNotices scan={scan} search={search} />
+        <NoticePanel title="Fields">
+          <ScanNotices scan={scan} search={search} />
+        </NoticePanel>
         {isEmpty && <p>The fields of the matching lines appear here.</p>}
         {!isEmpty && isStopped && <Button onClick={scan.repeat}>List the fields</Button>}
         {!isEmpty && !isStopped && !list && <Skeleton rows={8} />}

@@ -9,6 +9,7 @@ import type { Params } from "../../route";
 import { count, counted, duration } from "../../text/numbers";
 import { clock, dateTime, day } from "../../text/times";
 import { Choice } from "../../ui/fields";
+import { NoticePanel } from "../../ui/notices";
 import { type Column, Table } from "../../ui/table";
 import { ageMs, rangeParams } from "../model/spec";
 import { TABS, type View } from "../model/view";
@@ -110,7 +111,9 @@ export function PatternsTab({ scan, search, view }: Props) {
         )}
       </div>
       <div className="view patterns">
-        <ScanNotices scan={scan} search={search} />
+        <NoticePanel title={TABS[view.tab]}>
+          <ScanNotices scan={scan} search={search} />
+        </NoticePanel>
         {summary ? (
           <Table
             name="patterns"

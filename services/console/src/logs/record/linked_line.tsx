@@ -4,7 +4,8 @@ import { useQuery } from "@tanstack/react-query";
 import { X } from "lucide-react";
 import type { ReactNode } from "react";
 import { Button } from "../../ui/button";
-import { Loaded, Notice } from "../../ui/states";
+import { Notice } from "../../ui/notices";
+import { Loaded } from "../../ui/states";
 import { type Line, type Place, placeId } from "../model/line";
 import { readAround } from "../search/reading";
 import { LineRow } from "./line_row";
@@ -23,7 +24,9 @@ export function StoredLine(props: { place: Place; children: (line: Line) => Reac
         line ? (
           props.children(line)
         ) : (
-          <Notice tone="warning">The partition no longer has the record {placeId(place)}.</Notice>
+          <Notice tone="warning">
+            The partition no longer has the record <code>{placeId(place)}</code>.
+          </Notice>
         )
       }
     </Loaded>

@@ -3,13 +3,12 @@
 import { useEffect, useState } from "react";
 import { search } from "../../api/clients";
 import { useRoute } from "../../route";
-import { escaped } from "../../text/escapes";
 import { count, counted } from "../../text/numbers";
 import { iso } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
 import { saveFile } from "../../ui/export";
 import { Select, textOf } from "../../ui/fields";
-import { Notice } from "../../ui/states";
+import { Notice, withCode } from "../../ui/notices";
 import { csvHeader, csvLine, csvParts, inexactValue, jsonLine, textLine } from "../model/formats";
 import type { Spec } from "../model/spec";
 import { viewOf } from "../model/view";
@@ -60,7 +59,7 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
       setStatus({ tone: "info", text: `Found ${counted(texts.length, "line")}…` });
       const gaps = response.progress?.failures.length;
       omission = gaps ? `${counted(gaps, "partition")} could not be searched.` : "";
-      for (const warning of response.progress?.warnings ?? []) omission += ` ${escaped(warning)}`;
+      for (const warning of response.progress?.warnings ?? []) omission += ` ${warning}`;
       if (response.progress?.limitReached || characters > CHARACTERS_MAX) {
         omission += " There are older hits. To get all of them, use “Copy as command”.";
         if (characters > CHARACTERS_MAX) break;
@@ -90,7 +89,7 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
         ]}
         hint={`The file has at most the newest ${count(LINES_MAX)} hits, sorted from old to new.`}
       />
-      {status && <Notice tone={status.tone}>{status.text}</Notice>}
+      {status && <Notice tone={status.tone}>{withCode(status.text)}</Notice>}
     </FormDialog>
   );
 }

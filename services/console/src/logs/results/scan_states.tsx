@@ -1,36 +1,26 @@
 /** Shows that a scan is still running, has failed, or has an incomplete result. */
 
-import type { SearchProgress } from "@millstream/v1/search_service_pb";
+import type { SearchFailure, SearchProgress } from "@millstream/v1/search_service_pb";
 import { CircleAlert } from "lucide-react";
 import { sentence } from "../../api/failure";
-import { escaped } from "../../text/escapes";
+import { asCode } from "../../text/names";
 import { listed } from "../../text/numbers";
 import { Button } from "../../ui/button";
-import { Empty, Notice, Skeleton, Warnings, withCode } from "../../ui/states";
+import { PageNotice, PageNotices } from "../../ui/notices";
+import { Empty, Skeleton, Warnings } from "../../ui/states";
 import { routineWarning } from "../model/hidden_topics";
-import { adviceOf, warningsOf } from "../search/remarks";
+import { adviceOf } from "../search/remarks";
 import type { RunningScan, ScanState } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
 
-export function SearchNote({ text }: { text: string }) {
-  return (
-    <p className="search-note" role="note">
-      {escaped(text)}
-    </p>
-  );
+/** Returns the names of the partitions that a search lacks, for a sentence. */
+export function partitionNames(gaps: readonly SearchFailure[], limit?: number): string {
+  const names = new Set(gaps.map(({ topic, partition }) => asCode(`${topic}:${partition}`)));
+  return listed([...names], limit);
 }
 
-/** Shows the brokers' notes, such as how to make a search faster. */
-export function Advice({ texts }: { texts: readonly string[] }) {
-  return texts.map((text) => (
-    <Notice key={text} tone="info">
-      {withCode(escaped(sentence(text)))}
-    </Notice>
-  ));
-}
-
-/** Omits what the page already says about the lines of `search`. With the scan's `topics`, a routine
- * warning becomes a note. */
+/** With the scan's `topics`, a routine warning becomes a note. The page already gives the reason
+ * for the gaps in the lines of `search`, and the advice on it. */
 export function ScanNotices({
   scan,
   search,
@@ -41,34 +31,26 @@ export function ScanNotices({
   topics?: readonly string[];
 }) {
   const { failure, progress, activity } = scan;
-  const gaps = progress?.failures ?? [];
-  const partitions = new Set(gaps.map((gap) => `${gap.topic}:${gap.partition}`));
-  const note = routineWarning(topics, progress?.warnings ?? []);
-  const warnings = progress?.warnings.filter(
-    (text) =>
-      text !== note &&
-      !progress.notes.includes(text) &&
-      !(search && warningsOf(search).includes(text)),
-  );
-  const advice = search && adviceOf(search).length ? [] : (progress?.notes ?? []);
+  const { failures: gaps = [], warnings = [], notes = [] } = progress ?? {};
+  const note = routineWarning(topics, warnings);
+  const reason = gaps[0]?.message;
+  const because = reason && reason !== search?.hits.gaps[0]?.message ? ` ${sentence(reason)}` : "";
   return (
     <>
-      {failure && (
-        <Notice tone={activity === "stopped" ? "bad" : "warning"}>
-          {escaped(failure.message)}
-          {activity !== "stopped" && " Trying again…"}
-        </Notice>
+      {failure && activity === "stopped" && <PageNotice tone="bad" text={failure.message} />}
+      {failure && activity !== "stopped" && (
+        <PageNotice tone="warning" text={`${failure.message} Trying again…`} />
       )}
-      {gaps[0] && (
-        <Notice tone="warning">
-          <strong>These figures are incomplete.</strong> {listed([...partitions], 3)} could not be
-          searched.{" "}
-          {gaps[0].message !== search?.hits.gaps[0]?.message && escaped(sentence(gaps[0].message))}
-        </Notice>
+      {gaps.length > 0 && (
+        <PageNotice
+          tone="warning"
+          lead="These figures are incomplete."
+          text={`${partitionNames(gaps, 3)} could not be searched.${because}`}
+        />
       )}
-      <Warnings texts={warnings ?? []} />
-      {note && <SearchNote text={note} />}
-      <Advice texts={advice} />
+      <Warnings texts={warnings.filter((text) => text !== note && !notes.includes(text))} />
+      {note && <PageNotices tone="note" texts={[note]} />}
+      {!(search && adviceOf(search).length) && <PageNotices tone="info" texts={notes} />}
     </>
   );
 }

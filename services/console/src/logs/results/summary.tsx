@@ -9,7 +9,7 @@ import { escaped } from "../../text/escapes";
 import { bytes, count, counted, listed } from "../../text/numbers";
 import { dateTime, period as periodText, zone } from "../../text/times";
 import { Button } from "../../ui/button";
-import { Notice } from "../../ui/states";
+import { Notice, PageNotice, PageNotices } from "../../ui/notices";
 import { routineWarning } from "../model/hidden_topics";
 import { LOG_TOPICS } from "../model/query";
 import { periodParams, type Spec } from "../model/spec";
@@ -19,7 +19,7 @@ import { adviceOf, warningsOf } from "../search/remarks";
 import type { RunningScan } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
 import { isWithoutTopics } from "./no_hits";
-import { Advice, ScanProgress, SearchNote } from "./scan_states";
+import { partitionNames, ScanProgress } from "./scan_states";
 
 const SLOW_START_MS = 2_000;
 const SCOPE_NAMES = new Map([
@@ -127,26 +127,24 @@ export function Problems({ spec, search }: Pick<Props, "spec" | "search">) {
       ...queryHints.filter((hint) => !shownElsewhere.includes(hint)),
     ]),
   ].filter((one) => one !== note);
-  const message = escaped(source.failure?.message ?? "").replace(/^query: column/, "Column");
+  const message = (source.failure?.message ?? "").replace(/^query: column/, "Column");
   return (
     <>
       {source.failure && source.activity === "stopped" && !isWithoutTopics(source.failure) && (
-        <Notice tone="bad">{message}</Notice>
+        <PageNotice tone="bad" text={message} />
       )}
       {source.failure && source.activity !== "stopped" && (
-        <Notice tone="warning">{message} The search will continue where it stopped.</Notice>
+        <PageNotice tone="warning" text={`${message} The search will continue where it stopped.`} />
       )}
       {hits.activity === "searching" && !hits.progress && !hits.failure && (
         <SlowStart key={search.id} />
       )}
       {gaps[0] && (
-        <Notice tone="warning">
-          <strong>
-            Lines may be missing from{" "}
-            {listed([...new Set(gaps.map((gap) => `${gap.topic}:${gap.partition}`))])}.
-          </strong>{" "}
-          {sentence(gaps[0].message)}
-        </Notice>
+        <PageNotice
+          tone="warning"
+          lead={`Lines may be missing from ${partitionNames(gaps)}.`}
+          text={sentence(gaps[0].message)}
+        />
       )}
       {hits.skipped && (
         <Notice tone="warning">
@@ -158,12 +156,14 @@ export function Problems({ spec, search }: Pick<Props, "spec" | "search">) {
         </Notice>
       )}
       {hints.map((hint) => (
-        <Notice key={hint} tone={warnings.includes(hint) ? "warning" : "info"}>
-          {escaped(sentence(hint))}
-        </Notice>
+        <PageNotice
+          key={hint}
+          tone={warnings.includes(hint) ? "warning" : "info"}
+          text={sentence(hint)}
+        />
       ))}
-      <Advice texts={advice} />
-      {note && <SearchNote text={note} />}
+      <PageNotices tone="info" texts={advice} />
+      {note && <PageNotices tone="note" texts={[note]} />}
       <RemovalNote policies={hits.progress?.removingPolicies ?? []} />
     </>
   );

@@ -5,8 +5,7 @@ import { useEffect } from "react";
 import { search } from "../../api/clients";
 import { failureOf } from "../../api/failure";
 import { setParams } from "../../route";
-import { escaped } from "../../text/escapes";
-import { Notice } from "../../ui/states";
+import { Notice, withCode } from "../../ui/notices";
 import { DURATION } from "../model/line";
 import { narrowed, quoted } from "../model/query";
 import type { Spec } from "../model/spec";
@@ -58,7 +57,7 @@ export function ExampleSearch({ spec, kind }: { spec: Spec; kind: string }) {
   return (
     error && (
       <Notice tone="warning">
-        The search for an example trace failed. {escaped(failureOf(error).message)}
+        The search for an example trace failed. {withCode(failureOf(error).message)}
       </Notice>
     )
   );

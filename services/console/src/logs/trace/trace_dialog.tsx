@@ -14,7 +14,8 @@ import { dateTime, iso, period } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Dialog } from "../../ui/dialog";
 import { copy } from "../../ui/export";
-import { Loaded, Notice, UnreadPartitions, Warnings } from "../../ui/states";
+import { Notice, withCode } from "../../ui/notices";
+import { Loaded, UnreadPartitions, Warnings } from "../../ui/states";
 import { ALL_SPANS } from "../model/spans";
 import { ALL_TIME } from "../model/spec";
 import { entriesOf, pastedTraceId } from "./model";
@@ -92,7 +93,7 @@ export function TraceDialog({ id, timeMs, isExample, onClose }: Props) {
       {isPartial && whole.error && (
         <Notice tone="warning">
           Older and newer rows may be missing, because the search of the whole retention failed.{" "}
-          {escaped(failureOf(whole.error).message)}
+          {withCode(failureOf(whole.error).message)}
         </Notice>
       )}
       <Loaded query={shown}>
@@ -102,12 +103,14 @@ export function TraceDialog({ id, timeMs, isExample, onClose }: Props) {
             <Warnings
               texts={[...(progress?.warnings ?? []), ...(progress?.transactionHints ?? [])]}
             />
-            {summary?.notes[0] && <Notice tone="info">{escaped(summary.notes.join(" "))}</Notice>}
+            {summary?.notes[0] && <Notice tone="info">{withCode(summary.notes.join(" "))}</Notice>}
             <RemovalNote policies={progress?.removingPolicies ?? []} />
             {summary && entries.length ? (
               <Waterfall entries={entries} summary={summary} />
             ) : (
-              <Notice tone="info">No span or line has the id {escaped(id)}.</Notice>
+              <Notice tone="info">
+                No span or line has the id <code>{escaped(id)}</code>.
+              </Notice>
             )}
           </>
         )}

@@ -2,7 +2,7 @@ import { metadata, visible } from "../../api/clients";
 import { href, navigate } from "../../route";
 import { bytes, counted } from "../../text/numbers";
 import { FormDialog } from "../../ui/dialog";
-import { Notice } from "../../ui/states";
+import { Notice } from "../../ui/notices";
 import { ReadersWarning } from "../readers";
 import type { TopicDialogProps } from "./props";
 

@@ -2,7 +2,7 @@ import { metadata, visible } from "../../api/clients";
 import { counted } from "../../text/numbers";
 import { FormDialog } from "../../ui/dialog";
 import { Input, textOf } from "../../ui/fields";
-import { Notice } from "../../ui/states";
+import { Notice } from "../../ui/notices";
 import type { TopicDialogProps } from "./props";
 
 export function GrowDialog({ topic, onClose }: TopicDialogProps) {

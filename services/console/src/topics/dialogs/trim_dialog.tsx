@@ -10,7 +10,8 @@ import { count, counted, sum } from "../../text/numbers";
 import { DAY_MS, inputTime, zone } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
 import { Choice, Input } from "../../ui/fields";
-import { Loaded, Notice } from "../../ui/states";
+import { Notice } from "../../ui/notices";
+import { Loaded } from "../../ui/states";
 import { ReadersWarning } from "../readers";
 import type { TopicDialogProps } from "./props";
 

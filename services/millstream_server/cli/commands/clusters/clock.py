@@ -6,6 +6,7 @@ import typer
 
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cluster.clock.health import describe_step
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_rough_duration
 
@@ -74,8 +75,8 @@ def _warn_of_unfinished_jobs(invocation: Invocation, admin: "Admin") -> None:
     for queue in report.queues:
         if queue.depth:
             invocation.output.warn(
-                f"warning: queue {queue.group_id} has {counted(queue.depth, 'unfinished job')}, "
-                "which can expire before a worker runs them; raise retention.ms of "
-                f"{', '.join(queue.topics)} first, or add --keep-ages. Topics with "
-                "retention.queues keep their jobs"
+                f"warning: queue {as_code(queue.group_id)} has "
+                f"{counted(queue.depth, 'unfinished job')}, which can expire before a worker runs "
+                f"them; raise retention.ms of {', '.join(queue.topics)} first, or add --keep-ages. "
+                "Topics with retention.queues keep their jobs"
             )

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.invocation.output import Output
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
@@ -13,7 +14,7 @@ if TYPE_CHECKING:
 def warn_about_policies(output: Output, effects: Sequence["PolicyEffect"]) -> None:
     """Print a warning for each policy."""
     for effect in effects:
-        output.warn(f"the policy {effect.policy} {_description(effect)}")
+        output.warn(f"the policy {as_code(effect.policy)} {_description(effect)}")
 
 
 def _description(effect: "PolicyEffect") -> str:

@@ -8,6 +8,7 @@ from millstream import Admin, AlertRule, MillstreamError, Parser, ParserInfo
 from millstream_server.cli.invocation.output import Output
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.parsers.definitions.notations import Syntax, compile_format
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, may_overlap
 from millstream_server.search.language.needs import Need, needs_of
 from millstream_server.search.language.parser import (
@@ -35,8 +36,8 @@ def warn_about_rules(
         }
         if lost and _may_overlap(rule.topics, stored.parser.topics or [LOG_TOPICS]):
             output.warn(
-                f"the alert rule {rule.name} uses {', '.join(sorted(lost))}, which the parser "
-                f"{stored.name} will no longer supply"
+                f"the alert rule {as_code(rule.name)} uses {listed_as_code(sorted(lost))}, which "
+                f"the parser {as_code(stored.name)} will no longer supply"
             )
 
 

@@ -9,6 +9,7 @@ from millstream_server.cli.commands.policies import reports
 from millstream_server.cli.commands.policies.time_limits import remaining_s
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
+from millstream_server.runtime.text.code_spans import as_code
 
 if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyTrial
@@ -47,7 +48,7 @@ def preview(
             with suppress(MillstreamError):
                 reports.warn(output, admin.test_policy(policy, lines=[""]).warnings)
         risks = () if policy.masks else ("could not be tested on all lines",)
-    reports.warn(output, (f"The policy {policy.name} {risk}." for risk in risks))
+    reports.warn(output, (f"The policy {as_code(policy.name)} {risk}." for risk in risks))
     return Preview(trial, bool(risks))
 
 

@@ -10,6 +10,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import clipped,
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.masked_values import masked_values
 from millstream_server.runtime.text.quantities import counted, format_size
@@ -140,7 +141,7 @@ def _start_of_excerpt(original: str, masked: str, width: int) -> int:
 
 
 def _risks(infos: Iterable["PolicyInfo"]) -> Iterator[str]:
-    return (f"The policy {info.name} {risk}." for info in infos for risk in info.risks)
+    return (f"The policy {as_code(info.name)} {risk}." for info in infos for risk in info.risks)
 
 
 def _percentage(part: int, whole: int) -> str:

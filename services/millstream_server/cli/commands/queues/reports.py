@@ -12,6 +12,7 @@ from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.queues.arguments import QUEUE
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -174,7 +175,10 @@ def _warnings(queue: "QueueInfo") -> Iterator[str]:
         )
     blocked = {one.problem: one for one in reversed(queue.partitions) if one.problem}
     for problem, one in blocked.items():
-        yield f"warning: queue {queue.group_id} {problem} (partition {one.topic}:{one.partition})"
+        yield (
+            f"warning: queue {as_code(queue.group_id)} {problem} (partition "
+            f"{one.topic}:{one.partition})"
+        )
 
 
 def _notes(queue: "QueueInfo") -> Iterator[str]:

@@ -6,6 +6,7 @@ from functools import cached_property
 
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX
 from millstream_server.logs.fields.loki.streams import EXTRACTED, sanitized
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.processed import ProcessedLine
 from millstream_server.search.logql.pipeline.stages import names_read
@@ -34,11 +35,11 @@ class LabelUses:
         paths = {path for _, path in used}
         for label, path in used:
             names, default = change_of(path, changes)
-            lack = f"Their records lack the label {label}."
+            lack = f"Their records lack the label {as_code(label)}."
             if any(self._needs_default(label, text) for text in default):
                 yield f"{cause_of(names, default)}. {lack} Use {SQL}."
             elif others := [name for name in names if name not in paths]:
-                labels = " and ".join(map(sanitized, others))
+                labels = listed_as_code(map(sanitized, others), " and ")
                 yield f"{cause_of(names, ())}. {lack} Also read {labels}, or use {SQL}."
 
     @cached_property

@@ -359,7 +359,7 @@ class CountTotals:
 
 def _cut_message(cut: pb.SearchCut, scored_by: str, *, is_forced: bool) -> str:
     """Return ``SearchCut.message``. A forced cut has fewer series than the client asked for."""
-    total = f" of {cut.total_series:,}" if cut.HasField("total_series") else ""
+    total = f" of {cut.total_series:,}" if cut.HasField("total_series") else " of many"
     top = f"the top {cut.returned_series:,}{total} by {in_words(scored_by)}"
     text = f"These are {top}."
     if is_forced:

@@ -250,7 +250,7 @@ class PatternListing:
             yield (
                 f"The result was cut: it omits {summary.omitted_patterns:,} of "
                 f"{len(self._patterns):,} patterns, and keeps the frequent ones and the latest "
-                "errors. Raise the limit, or narrow the query."
+                "errors. To see the others, narrow the query."
             )
         if summary.ungrouped_lines:
             yield (

@@ -31,6 +31,7 @@ from millstream_server.logs.patterns.bulk.line_signatures import (
     signatures_of,
 )
 from millstream_server.logs.patterns.signatures import Signature, former_text, signature_of
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.language.positions import Positions, everywhere
 from millstream_server.search.results.portions import stored_cells
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
@@ -159,16 +160,16 @@ class QueryCount:
             shared.hits[key] = found
         if found.has_old_lines:
             self._warn(
-                f"Some lines of {self._topic} do not count, because their own time is more than "
-                f"{AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they were "
-                "imported, check the clock and the time zone of their source."
+                f"Some lines of {as_code(self._topic)} do not count, because their own time is "
+                f"more than {AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they "
+                "were imported, check the clock and the time zone of their source."
             )
         if len(found.rows):
             self._count(SelectedRows(rows.block, found.rows, context), shared)
         if context.too_deep_offset is not None:
             self._warn(
-                f"Some lines of {self._topic} were searched as plain text, because they are nested "
-                f"more than {DEPTH_MAX:,} levels deep."
+                f"Some lines of {as_code(self._topic)} were searched as plain text, because they "
+                f"are nested more than {DEPTH_MAX:,} levels deep."
             )
 
     def _find_hits(self, rows: SelectedRows, old_lines: OldLines) -> _Hits:

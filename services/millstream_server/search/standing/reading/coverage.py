@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.standing.arrivals.ranges import LineSelection
 from millstream_server.search.standing.reading.partitions import (
     NEVER_MS,
@@ -127,7 +128,7 @@ class Coverage:
 def transaction_message(partition: StandingPartition) -> str:
     """Explain that an open transaction hides lines."""
     return (
-        f"an open transaction hides the newest lines of {partition.name}; see "
+        f"an open transaction hides the newest lines of {as_code(partition.name)}; see "
         f"`millstream transaction list --topic {partition.place.topic}`"
     )
 
@@ -136,7 +137,13 @@ def _unread(
     partition: StandingPartition, failure: ReadFailure | None, *, is_new: bool
 ) -> WindowGap:
     if failure is not None:
-        return WindowGap("unavailable", f"{partition.name} cannot be read: {failure.message}")
+        return WindowGap(
+            "unavailable", f"{as_code(partition.name)} cannot be read: {failure.message}"
+        )
     if is_new:
-        return WindowGap("behind", f"the newest lines of {partition.name} have not been read yet")
-    return WindowGap("loading", f"the stored lines of {partition.name} are still being read")
+        return WindowGap(
+            "behind", f"the newest lines of {as_code(partition.name)} have not been read yet"
+        )
+    return WindowGap(
+        "loading", f"the stored lines of {as_code(partition.name)} are still being read"
+    )

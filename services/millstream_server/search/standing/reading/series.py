@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from itertools import chain
 
 from millstream_server.runtime.rpc.access import Access
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.standing.reading.reader import QueryReader
@@ -73,7 +74,7 @@ class StandingSeries:
         """Why a partition rejects new lines, or an empty string if all accept them."""
         for partition in self.reader.coverage.cursors if self.reader else ():
             if partition.log is not None and partition.log.rejection:
-                return f"{partition.name} rejects new lines: {partition.log.rejection}"
+                return f"{as_code(partition.name)} rejects new lines: {partition.log.rejection}"
         return ""
 
     @property

@@ -8,6 +8,7 @@ from millstream_metadata.metadata_version import TRACES_VERSION
 from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.rpc.access import TOPIC, Access
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.standing.windows.model import WindowGap
 
@@ -65,8 +66,8 @@ class TopicSelection:
 def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:
     """Return a warning if a topic is set to delete lines that are still in the window."""
     return [
-        f"The window is longer than the retention.ms of {topic.name}, so it lacks the deleted "
-        "lines in a test and after a failover."
+        f"The window is longer than the `retention.ms` of {as_code(topic.name)}, so it lacks the "
+        "deleted lines in a test and after a failover."
         for topic in topics
         if (text := topic.configs.get("retention.ms", "")).isdecimal() and int(text) < window_ms
     ][:1]

@@ -15,6 +15,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     total_width,
     width_of,
 )
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
 
@@ -122,11 +123,11 @@ def omissions(found: FieldList, missing: Sequence[str], known: Sequence[str]) ->
     for name in missing:
         if members := [other for other in known if other.startswith(f"{name}.")]:
             examples = ",".join(members[:_MEMBERS_MAX])
-            yield f"{name} is an object; name its fields, such as {examples}"
+            yield f"{as_code(name)} is an object; name its fields, such as {as_code(examples)}"
         else:
-            similar = " or ".join(get_close_matches(name, known))
+            similar = listed_as_code(get_close_matches(name, known), " or ")
             advice = f"; did you mean {similar}?" if similar else ""
-            yield f"no matching line has the field {name}{advice}"
+            yield f"no matching line has the field {as_code(name)}{advice}"
 
 
 def _values_within(values: Sequence[FieldValue], width: int) -> Iterator[Fragment]:

@@ -12,6 +12,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     clipped,
     width_of,
 )
+from millstream_server.runtime.text.code_spans import listed_as_code
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted, format_size
 
@@ -70,7 +71,7 @@ def policy_note(policies: Mapping[str, str]) -> str:
     sentences = list(policies.values())
     names = list(filter(None, policies))
     if len(names) > _DESCRIBED_POLICIES_MAX:
-        listed = ", ".join(names[:_NAMED_POLICIES_MAX])
+        listed = listed_as_code(names[:_NAMED_POLICIES_MAX])
         if len(names) > _NAMED_POLICIES_MAX:
             listed += f" and {len(names) - _NAMED_POLICIES_MAX:,} more"
         sentences = [
