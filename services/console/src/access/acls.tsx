@@ -16,6 +16,7 @@ import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
 import { Input, Select, textOf } from "../ui/fields";
 import { Badge, Card } from "../ui/layout";
+import { PHONE_WIDTH, useIsNarrow } from "../ui/screen";
 import { Loaded } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
 import { resourceOf } from "./grants";
@@ -48,6 +49,7 @@ function resourceName(acl: Acl): string {
 }
 
 export function Acls({ mayChange }: { mayChange: boolean }) {
+  const isPhone = useIsNarrow(PHONE_WIDTH);
   const [isAdding, setIsAdding] = useState(false);
   const [deleted, setDeleted] = useState<Acl>();
   const matches = useFilter();
@@ -101,8 +103,17 @@ export function Acls({ mayChange }: { mayChange: boolean }) {
                     <Badge tone="ok">Allow</Badge>
                   ),
               },
-              { title: "Operation", sortKey: operationName, cell: operationName },
-              { title: "Resource", sortKey: resourceName, cell: resourceName },
+              { title: "Operation", minor: true, sortKey: operationName, cell: operationName },
+              {
+                title: "Resource",
+                sortKey: resourceName,
+                cell: (acl) => (
+                  <span className="wrap">
+                    {isPhone && `${operationName(acl)} on `}
+                    {resourceName(acl)}
+                  </span>
+                ),
+              },
               {
                 title: "From",
                 minor: true,

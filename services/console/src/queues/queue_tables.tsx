@@ -8,10 +8,10 @@ import { useMayOn } from "../api/permissions";
 import { deadLettersHref } from "../groups/dead_letters_link";
 import { memberName } from "../groups/group_tables";
 import { href } from "../route";
-import { escaped } from "../text/escapes";
 import { count, duration } from "../text/numbers";
 import { Button } from "../ui/button";
 import { Card, Links } from "../ui/layout";
+import { SettingName, SettingValue } from "../ui/setting";
 import { type Column, Table } from "../ui/table";
 import { topicFiguresOf } from "./figures";
 import { RetryDialog } from "./retry_dialog";
@@ -215,8 +215,15 @@ export function Settings({ queue }: { queue: Queue }) {
         rowKey={(setting) => setting.name}
         empty="The queue has no settings."
         columns={[
-          { title: "Setting", cell: (setting) => <span className="wrap">{setting.name}</span> },
-          { title: "Value", cell: (setting) => escaped(setting.value) },
+          {
+            title: "Setting",
+            cell: ({ name }) => (
+              <div className="described">
+                <SettingName name={name} />
+              </div>
+            ),
+          },
+          { title: "Value", cell: ({ name, value }) => <SettingValue name={name} value={value} /> },
           {
             title: "Source",
             minor: true,

@@ -6,12 +6,13 @@ import { Pencil } from "lucide-react";
 import { useState } from "react";
 import { metadata, monitoring, visible } from "../api/clients";
 import { useSettings } from "../api/queries";
-import { bytes, counted, duration } from "../text/numbers";
+import { bytes, counted } from "../text/numbers";
 import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
 import { Input } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Notice } from "../ui/notices";
+import { SettingName, SettingValue, settingReading } from "../ui/setting";
 import { Loaded } from "../ui/states";
 import { type Column, FilterBox, Table, useFilter } from "../ui/table";
 
@@ -24,13 +25,6 @@ const ORIGINS: Partial<Record<ConfigSource, string>> = {
 const DESTRUCTIVE =
   /(?<!local\.)retention|cleanup|compaction|unclean|remote\.(storage|log\.delete)/;
 
-/** Returns the value in a readable unit, or an empty string. */
-function reading(key: string, value: string): string {
-  const format = key.endsWith(".ms") ? duration : key.endsWith("bytes") ? bytes : undefined;
-  if (!format || !/^(-1|[1-9]\d*)$/.test(value)) return "";
-  return value === "-1" || Number(value) > 2 ** 62 ? "no limit" : format(Number(value));
-}
-
 export function Settings({ name, mayChange }: { name: string; mayChange: boolean }) {
   const [edited, setEdited] = useState<ConfigEntry>();
   const matches = useFilter();
@@ -41,22 +35,18 @@ export function Settings({ name, mayChange }: { name: string; mayChange: boolean
       sortKey: (entry) => entry.key,
       cell: (entry) => (
         <div className="described">
-          <code>{entry.key}</code>
+          <SettingName name={entry.key} />
           <small className="minor">{entry.documentation}</small>
         </div>
       ),
     },
     {
       title: "Value",
-      cell: (entry) => (
-        <div className="described">
-          <code>{entry.value}</code>
-          <small>{reading(entry.key, entry.value)}</small>
-        </div>
-      ),
+      cell: (entry) => <SettingValue name={entry.key} value={entry.value} />,
     },
     {
       title: "Origin",
+      minor: true,
       sortKey: (entry) => entry.source,
       cell: ({ source }) => (
         <span className={`badge ${source === ConfigSource.TOPIC ? "accent" : "neutral"}`}>
@@ -135,7 +125,7 @@ function SettingDialog({
       <p>{entry.documentation}</p>
       <Input
         label="Value"
-        hint={reading(key, value.trim())}
+        hint={settingReading(key, value.trim())}
         required
         disabled={inherits}
         value={value}

@@ -15,6 +15,7 @@ export interface NoticeContent {
   text: string;
   /** Folded paragraphs. */
   details?: readonly string[];
+  /** Follows the `details`. */
   link?: { href: string; title: string };
 }
 
@@ -70,5 +71,7 @@ export function placementOf(postings: readonly Posting[]): Placement {
     if (!shown) shared.push({ key, notice: identical[0].notice, panels: [...panels.values()] });
     for (const posting of identical) if (posting !== shown) hidden.add(posting.id);
   }
+  // The order must not depend on which search has responded first.
+  shared.sort((a, b) => bySeverity(a, b) || a.key.localeCompare(b.key));
   return { hidden, shared };
 }

@@ -140,7 +140,7 @@ export function NoticeMark() {
 /** A note folds the titles of its panels, to stay on one line. */
 function NoticeView({ notice, panels }: { notice: NoticeContent; panels?: readonly Panel[] }) {
   const { tone, lead, text, details = [], link } = notice;
-  const titles = panels?.map(({ title }) => `“${escaped(title)}”`);
+  const titles = panels?.map(({ title }) => `“${escaped(title)}”`).sort();
   const concerns = titles && (
     <p className="concerns">This concerns {listed(titles, titles.length)}.</p>
   );
@@ -149,7 +149,12 @@ function NoticeView({ notice, panels }: { notice: NoticeContent; panels?: readon
     <>
       {lead && <strong>{withCode(lead)} </strong>}
       {withCode(text)}
-      {folded && ` (${counted(folded.length, "panel")})`}
+      {folded && (
+        <>
+          {" "}
+          <span className="panel-count">({counted(folded.length, "panel")})</span>
+        </>
+      )}
     </>
   );
   const body = (
@@ -161,11 +166,11 @@ function NoticeView({ notice, panels }: { notice: NoticeContent; panels?: readon
             <p key={paragraph}>{withCode(paragraph)}</p>
           ))}
           {folded && concerns}
+          {link && <a href={link.href}>{link.title}</a>}
         </details>
       ) : (
         summary
       )}
-      {link && <a href={link.href}>{link.title}</a>}
       {!folded && concerns}
     </>
   );

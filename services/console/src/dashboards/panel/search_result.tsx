@@ -22,6 +22,8 @@ import type { Result } from "./use_result";
 const NO_DURATIONS =
   "These are the busiest routes, because their lines have no duration. Add `$request_time` to the " +
   "end of nginx's `log_format`, or log a field with a unit, such as `duration_ms`.";
+// Each search samples other fields, so the warnings of two panels would differ only in these.
+const FIELD_EXAMPLES = / (Their fields|Fields with numbers) include .*/;
 const HIDDEN_TOPICS = "The figures cover the topics that you may read. Others are left out.";
 
 interface Props {
@@ -82,7 +84,8 @@ function Notices({ progress, part, kind }: Result & { kind: Kind }) {
   const warnings = [...texts]
     .filter((text) => !isAboutHiddenTopics(text) && !unreadableSummary(text))
     .filter((text) => !progress.notes.includes(text))
-    .filter((text) => !(isExplained && /has `?@route/.test(text)));
+    .filter((text) => !(isExplained && /has `?@route/.test(text)))
+    .map((text) => text.replace(FIELD_EXAMPLES, ""));
   return (
     <ScanNotices scan={{ activity: "idle", progress: { ...progress, warnings, notes: [] } }} />
   );
