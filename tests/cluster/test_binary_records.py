@@ -269,7 +269,7 @@ def test_previews_and_health_report_rejected_and_passed_records(admin, client, t
         assert producer.send(topic, AVRO).exception()
         [(code, text)] = findings(admin).items()
         assert code == "POLICY_REJECTS_BINARY"
-        assert text.startswith("the policy emails has rejected 1 binary record in the last 15")
+        assert text.startswith("the policy `emails` has rejected 1 binary record in the last 15")
         admin.apply_policies([passing])
         assert admin.describe_policy("emails").policy == passing
         producer.send_many(topic, [AVRO, AVRO, b"text"]).result()

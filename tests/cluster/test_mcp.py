@@ -131,9 +131,9 @@ def test_every_example_in_the_descriptions_finds_lines(ask):
     ("tool", "arguments", "is_error", "advice"),
     [
         ("search", {"query": "(shop"}, True, "column 1: this parenthesis is not closed"),
-        ("search", {"query": "servce=shop"}, False, "Did you mean service?"),
-        ("search", {"query": "service:shop"}, False, "Did you mean service=shop?"),
-        ("count", {"by": "servce"}, False, "Did you mean service?"),
+        ("search", {"query": "servce=shop"}, False, "Did you mean `service`?"),
+        ("search", {"query": "service:shop"}, False, "Did you mean `service=shop`?"),
+        ("count", {"by": "servce"}, False, "Did you mean `service`?"),
         ("count", {"every": "often"}, True, "every: 'often' is not a duration"),
         ("count", {"stats": "mode(status)"}, True, "median"),
         ("search", {"since": "lately"}, True, "is not a time"),

@@ -78,7 +78,7 @@ def test_unfinished_jobs_and_dead_letters_outlive_their_retention(native):
         [state] = native.admin.describe_queue(topic).partitions
         assert (state.depth, state.delayed, state.expired) == (1, 1, 0)
     notes = [one.text for one in native.admin.describe_health().findings]
-    assert any("on plain has not finished the job at offset 3" in text for text in notes)
+    assert any("on `plain` has not finished the job at offset 3" in text for text in notes)
 
 
 def test_a_retry_may_wait_beyond_the_retention_of_a_protected_topic(native):

@@ -107,12 +107,12 @@ def test_the_overview_needs_no_setup_for_nginx_python_and_otlp(page):
     expect(link(panel(page, "Firing alerts"), "refusals")).to_be_visible()
     routes = panel(page, "Slowest routes")
     for route, duration in (
-        ("/reports/<*>", "2,500"),
-        ("/search/<*>", "703"),
-        ("/pay/<*>", "1,250"),
+        ("/reports/<*>", "2.5 s"),
+        ("/search/<*>", "703 ms"),
+        ("/pay/<*>", "1.25 s"),
     ):
         expect(routes.get_by_role("row").filter(has_text=route)).to_contain_text(duration)
-    expect(routes.get_by_role("row").filter(has_text="/cart")).to_contain_text("4")
+    expect(routes.get_by_role("row").filter(has_text="/cart")).to_contain_text("4 ms")
     expect(routes.get_by_role("table")).to_have_count(1)
     expect(page.locator(".panel .notice")).to_contain_text("Every pattern is new")
     link(routes, "/reports/<*>").click()
@@ -234,7 +234,7 @@ def test_an_edit_keeps_the_panel_that_a_colleague_adds_at_the_same_time(page, ad
     assert titles(admin) == ["Theirs", "B"]
 
 
-def test_a_panel_shows_its_own_failure_and_never_a_false_zero(page, admin):
+def test_a_panel_is_marked_by_its_failure_and_never_shows_a_false_zero(page, admin, problems):
     def fail_partition(route):
         if b"unreachable" not in route.request.post_data_buffer:
             return route.continue_()
@@ -247,10 +247,36 @@ def test_a_panel_shows_its_own_failure_and_never_a_false_zero(page, admin):
     gone = DashboardPanel("Gone", "number", "gone")
     show(page, admin, number("Down", "unreachable"), graph, gone, number("Fine", "refused"))
     expect(link(panel(page, "Down"), "Unknown lines")).to_be_visible()
-    expect(panel(page, "Down")).to_contain_text("These figures are incomplete")
+    warning = page.get_by_role("status").filter(has_text="These figures are incomplete")
+    expect(warning).to_contain_text("This concerns “Down” and “Graph”.")
+    expect(warning.locator("code")).to_have_text("logs:0")
+    expect(button(page, "See the warning")).to_have_count(2)
+    button(panel(page, "Down"), "See the warning").click()
+    expect(page.locator(":focus")).to_contain_text("These figures are incomplete")
     expect(panel(page, "Graph")).to_contain_text("The result is unknown")
     expect(panel(page, "Gone").get_by_role("alert")).to_contain_text("gone")
     expect(link(panel(page, "Fine"), "4 lines")).to_be_visible()
+    assert problems() == []
+
+
+def test_a_shared_error_returns_to_the_last_panel_that_has_it(page, admin):
+    show(page, admin, *(DashboardPanel(title, "number", "gone") for title in "AB"))
+    expect(page.get_by_role("alert")).to_contain_text(["This concerns “A” and “B”."])
+    expect(button(page, "See the error")).to_have_count(2)
+    expect(page.get_by_role("alert")).to_have_count(1)
+    button(page, "Edit").click()
+    submit(open_dialog(page, "Remove A"), "Remove")
+    expect(panel(page, "B").get_by_role("alert")).to_contain_text("gone")
+    expect(button(page, "See the error")).to_have_count(0)
+
+
+def test_a_panel_of_lines_says_that_there_are_more(page, admin):
+    few = DashboardPanel("Few", "lines", "logs", "refused")
+    show(page, admin, DashboardPanel("All", "lines", "logs"), few)
+    expect(lines(page)).to_have_count(14)
+    expect(panel(page, "Few").locator(".remark")).to_have_count(0)
+    link(panel(page, "All"), "Count and show all lines").click()
+    expect(heading(page, "21 hits")).to_be_visible()
 
 
 @pytest.mark.parametrize("kind", ["graph", "table"])

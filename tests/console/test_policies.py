@@ -87,7 +87,8 @@ def test_a_pattern_is_dropped_after_a_confirmation_and_searches_mention_it(page,
     visit(page, "logs", topics="logs.web")
     expect(heading(page, "11 hits")).to_be_visible()
     note = page.get_by_role("note")
-    expect(note).to_contain_text("The policy probe-is-healthy may have dropped lines.")
+    expect(note).to_contain_text("Lines may be missing because of the policy probe-is-healthy.")
+    note.locator("summary code").click()
     link(note, "Show the policies").click()
 
     dialog = open_dialog(page, "Edit probe-is-healthy")
@@ -208,3 +209,15 @@ def test_the_servers_risks_are_shown_for_stored_and_edited_policies(page, cluste
     field(dialog, "email").uncheck()
     expect(dialog).to_contain_text(re.compile("no longer mask: email.*break the parser tills"))
     submit(dialog, "Save the policy")
+
+
+def test_the_overview_names_a_policy_once_for_all_panels(page, cluster):
+    send(cluster, "logs.probes", [logged("order paid")])
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_policy(Policy("health", "logs.probes", where="path=/health", drop=True))
+    visit(page, "dashboards/Overview")
+    note = page.get_by_role("note").filter(has_text="(4 panels)").filter(has_text="Lines may be")
+    note.locator("summary").click()
+    expect(note.get_by_text("“Lines by service”, “New problems”")).to_be_visible()
+    expect(note.locator("code").get_by_text("health", exact=True).last).to_be_visible()
+    expect(page.locator(".panel").get_by_text("Lines may be missing")).to_have_count(0)

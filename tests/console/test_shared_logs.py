@@ -78,7 +78,7 @@ def test_a_colleague_runs_a_search_from_the_default_view_on_their_own_topics(pag
 def test_a_dashboard_says_once_that_topics_are_left_out_and_who_can_see_a_copy(page, secured):
     visit(page, "dashboards/Overview")
     sign_in(page, secured.token("viewer", SHOP))
-    expect(page.get_by_text("These panels cover the topics that you may read")).to_have_count(1)
+    expect(page.get_by_text("The figures cover the topics that you may read")).to_have_count(1)
     expect(button(page, "Refresh")).to_have_attribute("aria-busy", "false")
     expect(page.get_by_text(LEFT_OUT)).to_have_count(0)
     expect(open_dialog(page, "Copy")).to_contain_text("may read fewer log topics")

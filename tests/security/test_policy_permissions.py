@@ -123,7 +123,7 @@ def test_dropped_errors_are_reported_only_for_the_topics_of_the_caller(secured, 
     for admin, names in ((root, {"open", "wide"}), (monitor, {"open"})):
         findings = admin.describe_health().findings
         texts = [finding.text for finding in findings if finding.code == "POLICY_DROPS_ERRORS"]
-        assert {text.split()[2] for text in texts} == names
+        assert {text.split("`")[1] for text in texts} == names
         assert {info.name for info in admin.list_policies() if info.risks} == names
 
 

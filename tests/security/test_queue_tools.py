@@ -41,7 +41,7 @@ def test_health_names_a_queue_only_to_users_who_may_describe_it(secured):
     with Admin(**client_of(secured, secured.admin_token)) as admin:
         admin.alter_configs({"payroll": {"cleanup.policy": "compact"}})
         admin.reset_queue("payers", {"payroll": 0})
-    assert "queue payers on payroll" in text_for(secured.admin_token)
+    assert "queue `payers` on `payroll`" in text_for(secured.admin_token)
     assert "pay" not in text_for(secured.token("monitor", ("DESCRIBE", "cluster")))
 
 

@@ -311,7 +311,7 @@ def test_a_rule_searches_with_its_owners_groups_until_they_change_or_expire(tmp_
         wait_for("ok")
         assert admin.check_access("User:ann", "READ", "TOPIC", "logs")
         store("other", "b")
-        wait_for("failing", "User:ann may no longer read the topic logs")
+        wait_for("failing", "User:ann may no longer read the topic `logs`")
         store("logs", "a", "b")
         wait_for("ok")
         assert "ALERT_OWNERS_EXPIRING" not in findings()

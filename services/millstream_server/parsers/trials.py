@@ -33,7 +33,7 @@ from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.system.worker_pool import WorkerPool
-from millstream_server.runtime.text.code_spans import as_code
+from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.service import Searches
 
 _WORKER_MODULE = "millstream_server.parsers.trial.worker"
@@ -92,9 +92,9 @@ class Trials:
         )
         hints = list(filter(None, [query_hint(record.parser.where)]))
         if not request.topics:
-            entries = ", ".join(record.parser.topics)
+            entries = listed_as_code(record.parser.topics)
             readable = " that you may read" if caller.access.enforced else ""
-            hints.append(f"No topic{readable} matches {as_code(entries)} yet.")
+            hints.append(f"No topic{readable} matches {entries} yet.")
             return pb.TestParserResponse(warnings=hints)
         selected = Scope(request.topics, log_topics, caller.access).topics(image)
         if of_events := sorted(topic.name for topic in selected if reads_events(topic.configs)):

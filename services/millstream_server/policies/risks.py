@@ -137,7 +137,7 @@ def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]
     """Yield the warnings that need no lines. A user may expect that an edit adds to a mask."""
     kept = _normalized_values(policy.mask)
     if lost := [value for value in _normalized_values(replaced.mask) if value not in kept]:
-        yield f"The policy {as_code(policy.name)} will no longer mask: {', '.join(lost)}."
+        yield f"The policy {as_code(policy.name)} will no longer mask: {listed_as_code(lost)}."
     yield from condition_warnings(policy)
     if has_trace_id_terms(condition_of(policy)):
         yield f"The policy {as_code(policy.name)} {LITERAL_ID_WARNING}."

@@ -30,7 +30,7 @@ class ArrivalWarning(NamedTuple):
     report: ArrivalReport
     #: The timestamp of the oldest of these lines.
     first_ms: int
-    #: Such as ``the service shop``. Empty if it is unknown.
+    #: Such as "the service `shop`". Empty if it is unknown.
     sender: str = ""
 
     @property
@@ -43,9 +43,8 @@ class ArrivalWarning(NamedTuple):
         """The sentences for people."""
         report = self.report
         if report.kind in _CLOCKS:
-            sender = as_code(self.sender) if self.sender else "a sender"
             text = (
-                f"The timestamps of {sender} in {as_code(self.topic)} are "
+                f"The timestamps of {self.sender or 'a sender'} in {as_code(self.topic)} are "
                 f"{clock_error(report.clock_lag_ms)}, so its lines count when they arrive. Check "
                 "its clock and its time zone, and whether its lines are delayed."
             )

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from millstream_server.alerts.decisions.arrival_warnings import ArrivalWarning
 from millstream_server.alerts.evaluator.matching_lines import LineSearch, matching_lines
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
+from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.search.standing.arrivals.ranges import LineSelection
 from millstream_server.search.standing.arrivals.topic import ArrivalReport, TopicArrivals
@@ -87,7 +88,7 @@ class ArrivalWatch:
     async def _sender_of(self, line: LineRef) -> str:
         """Return the service and the host of a line, as far as it has them."""
         names = [
-            f"the {field} {visible(name[:_NAME_LENGTH_MAX])}"
+            f"the {field} {as_code(visible(name[:_NAME_LENGTH_MAX]))}"
             for hit in await self._queries.read_lines([line], _SAMPLE_S)
             for field, name in (("service", hit.line.service), ("host", hit.line.host))
             if name

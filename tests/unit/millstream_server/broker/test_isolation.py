@@ -185,7 +185,7 @@ def test_a_search_finds_only_stable_records_and_mentions_the_hidden_ones(channel
     offsets = [hit.record.offset for one in responses for hit in one.hits]
     assert offsets == sorted(STABLE, reverse=newest_first)
     [hint] = responses[-1].progress.transaction_hints
-    assert "mixed:0 are hidden until an open transaction" in hint
+    assert "`mixed:0` are hidden until an open transaction" in hint
 
 
 def test_a_search_neither_matches_nor_counts_aborted_records(channel):

@@ -56,9 +56,9 @@ def test_the_time_of_a_sample_includes_unpadded_milliseconds():
 def test_a_warning_names_the_parser_that_takes_the_lines():
     stored = (rule("early"), rule("mine"), rule("other", where="service=x"), rule("used"))
     earlier, later = report("2025-01-31T12:00:00Z|INFO|paid", stored=stored).warnings
-    assert earlier.endswith("which is early.")
-    assert later.startswith("The parser used also matches 1")
-    assert later.endswith("which is mine.")
+    assert earlier.endswith("which is `early`.")
+    assert later.startswith("The parser `used` also matches 1")
+    assert later.endswith("which is `mine`.")
 
 
 def test_samples_are_unwrapped_short_and_valid_text():

@@ -69,7 +69,7 @@ def test_the_findings_name_the_policies_that_drop_the_most_errors():
     for error_count, rule in enumerate(leader.rules):
         leader.drop(rule, error_count)
     *named, total = error_findings(leader.counters.messages(), lambda topic: True)
-    assert [finding.text.split()[2] for finding in named] == ["e", "d", "c"]
+    assert [finding.text.split()[2] for finding in named] == ["`e`", "`d`", "`c`"]
     assert total.text.startswith("4 policies are dropping errors")
 
 
@@ -90,6 +90,6 @@ def test_the_errors_of_all_leaders_are_reported_until_the_policy_is_fixed():
         [note] = notes()
         info = admin.describe_policy("pings")
         assert info.recent_error_lines == 3
-        assert note.text == f"the policy pings {info.risks[0]}"
+        assert note.text == f"the policy `pings` {info.risks[0]}"
         admin.apply_policies([replace(policy, where="ping NOT level>=error")])
         assert (notes(), admin.describe_policy("pings").risks) == ([], ())

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 TILLS = r"^(?P<client>[\d.]+) (?P<level>\w) (?P<order>\d+)"
 SALE = "203.0.113.7 E 17"
-LOST = "client, level, order"
+LOST = "`client`, `level`, `order`"
 NUMBERS = count()
 
 
@@ -50,7 +50,7 @@ def send(address, topic, lines, service="till"):
         ({"regex": TILLS + r"(?: \w+=\d+)?" * 90}, SALE, LOST),
         ({"regex": r"^[\d.]+ (?P<level>\w) "}, SALE, "level"),
         ({"regex": r"(?P<client>[\d.]+)", "where": "service=till"}, SALE, "client"),
-        ({"pattern": "<client>-<order>"}, "203.0.113.7-17", "client, order"),
+        ({"pattern": "<client>-<order>"}, "203.0.113.7-17", "`client`, `order`"),
         ({"pattern": "<order>|<_>", "where": "peer=203.*"}, "17| peer=203.0.113.7", "order"),
         ({"pattern": "<client> E <order>"}, SALE, None),
         ({"regex": r"^(?P<order>\d+)\|(?P<message>.*)"}, "17|from 203.0.113.7", None),
@@ -69,7 +69,7 @@ def test_a_broken_parser_is_named_even_if_its_lines_are_rare(
         assert trial.risks == ()
         assert len(trial.warnings) == bool(fields)
         for warning in trial.warnings:
-            assert "would break the parser tills" in warning
+            assert "would break the parser `tills`" in warning
             assert f"fields: {fields}." in warning
 
 
@@ -78,7 +78,7 @@ def test_a_mask_of_a_parsers_field_is_checked_within_its_condition(admin, addres
     send(address, topic, [SALE])
     for where, is_broken in (("order=17 OR order=18", True), ("order=18", False)):
         trial = admin.test_policy(Policy("p", topic, where=where, mask_fields="client"))
-        assert any("break the parser tills" in each for each in trial.warnings) == is_broken
+        assert any("break the parser `tills`" in each for each in trial.warnings) == is_broken
 
 
 def test_given_lines_are_checked_against_the_parsers_of_future_topics(admin):
@@ -118,8 +118,8 @@ def test_the_server_reports_unmasked_values_and_misspelled_fields(admin, address
     admin.create_policy(Policy("edited", topic, mask=["email", "jwt"]))
     trial = admin.test_policy(Policy("edited", topic, mask="jwt", mask_fields="pasword"))
     assert trial.warnings == (
-        "The policy edited will no longer mask: email.",
-        "No searched line has the field pasword. Did you mean password?",
+        "The policy `edited` will no longer mask: `email`.",
+        "No searched line has the field `pasword`. Did you mean `password`?",
     )
 
 
@@ -160,7 +160,7 @@ def apply(address, topic, tmp_path, capsys, caplog):
 
 def test_cluster_apply_checks_its_masks_against_its_own_parsers(address, topic, apply):
     send(address, topic, [SALE])
-    assert "would break the parser declared" in apply(TILLS)
+    assert "would break the parser `declared`" in apply(TILLS)
     assert "warning" not in apply(TILLS)
     send(address, topic, ["203.0.113.7 refund"])
     assert "A mask keeps the parser" in apply(r"^(?P<client>[\d.]+) refund")

@@ -22,12 +22,12 @@ def preview_of(*selected_lines):
     ("policy", "selected_lines", "risks"),
     [
         (DROP, 50, []),
-        (DROP, 51, ["would drop most lines of logs.0: 51 of 100"]),
+        (DROP, 51, ["would drop most lines of `logs.0`: 51 of 100"]),
         (pb.Policy(sample={"kept_share": 0.5}), 100, []),
         (
             pb.Policy(sample={"kept_share": 0.1}),
             60,
-            ["would drop most lines of logs.0: about 54 of 100"],
+            ["would drop most lines of `logs.0`: about 54 of 100"],
         ),
         (pb.Policy(mask={"detectors": ["email"]}), 100, []),
     ],
@@ -71,4 +71,4 @@ def test_two_expressions_in_one_block_are_reported():
 def test_a_masked_field_with_the_prefix_of_a_query_gets_a_warning(prefix):
     policy = pb.Policy(mask={"fields": [f"{prefix}user.pin", "pin"]})
     [warning] = definition_warnings(policy, pb.Policy())
-    assert warning.endswith("write user.pin.")
+    assert warning.endswith("write `user.pin`.")

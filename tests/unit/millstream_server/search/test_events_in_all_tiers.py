@@ -179,7 +179,7 @@ async def test_every_kind_of_search_counts_each_unreadable_record_once(tmp_path)
             ("status=PAID", {"count": {"fields": ["status"]}}),
         ]:
             assert (await log.search(query, **options)).progress.warnings == [
-                "3 records could not be decoded, and were read as bytes. The first is logs:0@5: "
+                "3 records could not be decoded, and were read as bytes. The first is `logs:0@5`: "
                 "the schema 9 is not registered."
             ], (type(log).__name__, query, options)
 

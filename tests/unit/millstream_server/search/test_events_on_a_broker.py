@@ -47,7 +47,7 @@ async def test_a_broker_decodes_records_for_searches_pages_and_erasures(
     assert (hit.decoded_value.text.encode(), hit.is_event) == (text_of(order(7)), True)
     [warning] = last.progress.warnings
     assert warning.startswith("2 records could not be decoded")
-    assert warning.endswith("orders:0@300: the schema 9 is not registered.")
+    assert warning.endswith("`orders:0@300`: the schema 9 is not registered.")
     assert not last.progress.notes
 
     monkeypatch.setattr(sealing_note, "_LARGE_BYTES", 1000)

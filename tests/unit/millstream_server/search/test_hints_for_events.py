@@ -60,5 +60,5 @@ async def test_a_count_of_positions_times_or_expressions_points_to_sql(logs, cou
 async def test_a_search_for_a_member_of_a_key_as_the_whole_key_names_the_syntax(logs):
     for log in logs:
         [hint] = (await log.search("key=N1")).progress.hints
-        assert hint.endswith("whose members are named as in @key.id=7.")
+        assert hint.endswith("whose members are named as in `@key.id=7`.")
         assert not (await log.search("@key.shop=N1")).progress.hints

@@ -51,7 +51,7 @@ async def test_a_comparison_finds_the_infinities_of_events_only(tmp_path, langua
         finite = list(filter(isfinite, numbers))
         assert [each.value for each in found.counts[0].statistics] == [sum(finite), -5, max(finite)]
         assert found.progress.warnings == [
-            f"Statistics skipped 3 of {len(numbers)} values of x. Only finite numbers count, and "
+            f"Statistics skipped 3 of {len(numbers)} values of `x`. Only finite numbers count, and "
             "'NaN' is not one."
         ]
 

@@ -82,7 +82,7 @@ class Subject:
     async def covering(self, query):
         """Return the query that the only warning suggests, which causes no warning itself."""
         [warning] = await self.warnings(query)
-        suggested = re.search("write (.*)", warning)[1]
+        suggested = re.search("write `(.*)`", warning)[1]
         assert await self.warnings(suggested) == []
         return suggested
 
@@ -135,13 +135,13 @@ async def test_a_query_that_covers_only_some_versions_gets_a_warning(query):
 async def test_groups_and_statistics_are_referred_to_both_names_or_to_sql():
     subject = Subject("AVRO", OLD, NEW)
     assert await subject.warnings("", [], ["sum(total)"]) == [
-        "Some schema versions of evo have the field total under the name amount. sum(total) omits "
-        "their records. Also compute sum(amount), or use the topic's own table in "
-        "`millstream sql`, which resolves the versions."
+        "Some schema versions of `evo` have the field `total` under the name `amount`. "
+        "`sum(total)` omits their records. Also compute `sum(amount)`, or use the topic's own "
+        "table in `millstream sql`, which resolves the versions."
     ]
     by_email, by_currency, average = await subject.warnings("", ["email", "cur"], ["avg(fee)"])
     assert "Name email and mail, or use the topic's own table" in by_email
-    assert "lack the field cur, and a search does not apply its default USD" in by_currency
+    assert "lack the field `cur`, and a search does not apply its default `USD`" in by_currency
     assert "avg(fee) omits their records" in average
     complete = ["sum(total)", "sum(amount)", "sum(fee)"]
     assert await subject.warnings("", ["email", "mail", "note"], complete) == []
@@ -197,8 +197,8 @@ async def test_the_warnings_of_an_erasure_do_not_repeat_its_values():
     subject = Subject("AVRO", OLD, NEW)
     warnings = await subject.warnings("email=ann OR email in (bob, eve)", hides_values=True)
     assert [text.partition("write ")[2] for text in warnings] == [
-        "(email=VALUE OR mail=VALUE)",
-        "(email in (VALUES) OR mail in (VALUES))",
+        "`(email=VALUE OR mail=VALUE)`",
+        "`(email in (VALUES) OR mail in (VALUES))`",
     ]
     assert not re.search("ann|bob|eve", " ".join(warnings))
 
@@ -262,15 +262,15 @@ async def test_a_topic_with_a_subject_ignores_the_other_subjects_of_its_schema()
 @pytest.mark.parametrize(
     ("query", "advice"),
     [
-        ('{a="b"} | json | email="ann"', "label email. Also read mail,"),
-        ('{a="b"} | json | mail_extracted="ann"', "label mail_extracted. Also read email,"),
-        ('{a="b"} | json who="email"', "label who. Also read mail,"),
-        ('{a="b"} | json | line_format "{{.email}}"', "Also read mail,"),
-        ('{a="b"} | json | cur="USD" and x="1"', "its default USD"),
-        ('{a="b"} | json | x="1" or fee < 1', "its default 0"),
-        ('sum by (email) (rate({a="b"} | json [1m]))', "Also read mail,"),
-        ('sum by (cur) (rate({a="b"} | json [1m]))', "its default USD"),
-        ('sum_over_time({a="b"} | json | unwrap total [1m])', "Also read amount,"),
+        ('{a="b"} | json | email="ann"', "label `email`. Also read `mail`,"),
+        ('{a="b"} | json | mail_extracted="ann"', "label `mail_extracted`. Also read `email`,"),
+        ('{a="b"} | json who="email"', "label `who`. Also read `mail`,"),
+        ('{a="b"} | json | line_format "{{.email}}"', "Also read `mail`,"),
+        ('{a="b"} | json | cur="USD" and x="1"', "its default `USD`"),
+        ('{a="b"} | json | x="1" or fee < 1', "its default `0`"),
+        ('sum by (email) (rate({a="b"} | json [1m]))', "Also read `mail`,"),
+        ('sum by (cur) (rate({a="b"} | json [1m]))', "its default `USD`"),
+        ('sum_over_time({a="b"} | json | unwrap total [1m])', "Also read `amount`,"),
         ('{a="b"} | json', None),
         ('{a="b"} |= "email" | logfmt | email="ann"', None),
         ('{a="b"} | json | email="ann" or mail="ann"', None),
@@ -293,5 +293,5 @@ async def test_logql_finds_the_labels_of_nested_fields_and_of_a_renamed_map():
 
     subject = Subject("AVRO", version("mail", "tags"), version("email", "marks", "mail", "tags"))
     of_user, of_map = await subject.in_logql('{a="b"} | json | user_email="a" | marks_k="b"')
-    assert "Also read user_mail," in of_user
-    assert "Also read tags_k," in of_map
+    assert "Also read `user_mail`," in of_user
+    assert "Also read `tags_k`," in of_map

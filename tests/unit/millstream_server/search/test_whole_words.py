@@ -54,7 +54,7 @@ def test_other_notations_of_a_whole_word_lead_to_this_one():
         parse_query("message=<502>")
     for query in (r"\b502\b", r"\<502\>", "word(502)", "word:502"):
         assert [hint.text for hint in hints_about(query)] == [
-            "To find a whole word, write word=<502>."
+            "To find a whole word, write `word=<502>`."
         ]
 
 

@@ -247,10 +247,10 @@ def test_a_wrong_clock_is_named_and_its_lines_are_linked(site, monkeypatch, lag_
 
     wait_until(has_noticed)
     assert any(
-        f"the service shop on the host web-1 in {site.topic} are {error}," in text
+        f"the service `shop` on the host `web-1` in `{site.topic}` are {error}," in text
         for text in site.admin.describe_alert("everything").warnings
     )
-    assert "(everything)" in site.finding("ALERT_LINES_LATE")
+    assert "(`everything`)" in site.finding("ALERT_LINES_LATE")
     assert "wrong clock" in site.admin.test_alert("errors", since="1h").warnings[-1]
 
     time_ms = now_ms() - lag_ms
@@ -360,7 +360,7 @@ def test_a_rule_that_loses_its_parser_is_unknown_and_resolves_nothing(site):
     site.received(rule="slow")
 
     site.admin.delete_parser("own")
-    wait_until(lambda: "no parser supplies @route, ms" in site.evaluated("slow").error)
+    wait_until(lambda: "no parser supplies `@route`, `ms`" in site.evaluated("slow").error)
     assert site.evaluated("slow", 1000).state == "unknown"
     wait_until(lambda: "(slow)" in site.finding("ALERT_RULES_DOUBTFUL"))
     wait_until(lambda: site.evaluated("busy").state == "ok")
@@ -390,7 +390,7 @@ def test_a_parser_that_disappears_during_a_decision_resolves_nothing(site, monke
     monkeypatch.setattr(machine.RuleMachine, "advance", stalling_advance)
     wait_until(is_stalled.is_set)
     site.admin.delete_parser("brief")
-    wait_until(lambda: "no parser supplies ms" in site.admin.describe_alert("slow").error)
+    wait_until(lambda: "no parser supplies `ms`" in site.admin.describe_alert("slow").error)
     site.evaluated("slow", 1000)
     assert len(site.webhook.requests) == 1
 
@@ -405,7 +405,7 @@ def test_a_rule_whose_parser_stops_matching_is_unknown_and_resolves_nothing(site
     site.received(rule="slow")
 
     site.admin.apply_parsers([parser("<ms>;<path>")])
-    wait_until(lambda: "no parser supplies ms" in site.evaluated("slow").error)
+    wait_until(lambda: "no parser supplies `ms`" in site.evaluated("slow").error)
     assert site.evaluated("slow", 1000).state == "unknown"
 
     site.admin.apply_parsers([parser("<ms>|<route>")])
@@ -420,7 +420,7 @@ def test_a_misspelt_field_is_not_ok(site):
     site.create("typo", "servce=shop", above=0)
     info = site.evaluated("typo")
     assert info.state == "unknown"
-    assert "Did you mean service?" in info.warnings[0]
+    assert "Did you mean `service`?" in info.warnings[0]
     wait_until(lambda: "(typo)" in site.finding("ALERT_RULES_DOUBTFUL"))
 
 
@@ -435,7 +435,7 @@ def test_a_rule_on_levels_is_ok_once_any_of_its_topics_has_levels(site):
     site.log(level="info")
     info = site.evaluated("errors", 1000)
     assert info.state == "ok"
-    assert f"of {plain} has a known level" in info.warnings[0]
+    assert f"of `{plain}` has a known level" in info.warnings[0]
     wait_until(lambda: not site.finding("ALERT_RULES_DOUBTFUL"))
 
 

@@ -261,7 +261,7 @@ def test_a_health_rule_notifies_of_a_finding_and_its_end(shop):
         queue.receive(1, timeout=LIMIT_S)[0].accept()
     shop.admin.alter_configs({shop.name: {"cleanup.policy": "compact"}})
     firing = shop.received(status="firing", group={"finding": "QUEUE_TOPIC_COMPACTED"})
-    assert f"Warning: queue {shop.name} on {shop.name} can lose" in firing["summary"]
+    assert f"Warning: queue `{shop.name}` on `{shop.name}` can lose" in firing["summary"]
     assert firing["link"] == f"{CONSOLE}/#/cluster"
     shop.admin.alter_configs({shop.name: {"cleanup.policy": "delete"}})
     shop.received(status="resolved")

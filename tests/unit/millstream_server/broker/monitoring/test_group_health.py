@@ -31,7 +31,7 @@ def texts(access=UNRESTRICTED, **fields):
 
 def test_only_a_stuck_group_is_named_with_its_partition():
     assert texts(status=pb.CONSUMPTION_STATUS_STUCK) == [
-        "group billing is stuck in orders:2, where a record has waited for 2h; see "
+        "group `billing` is stuck in `orders:2`, where a record has waited for 2h; see "
         "`millstream group describe billing`"
     ]
     assert texts(status=pb.CONSUMPTION_STATUS_FALLING_BEHIND) == []
@@ -49,7 +49,7 @@ def test_a_finding_names_no_group_or_topic_that_the_caller_may_not_describe(hidd
 def test_the_groups_without_a_finding_of_their_own_are_named_in_the_last_finding():
     groups = [pb.GroupLag(group_id=name, status=pb.CONSUMPTION_STATUS_STUCK) for name in "abcdefg"]
     findings = group_findings(pb.DescribeLagResponse(groups=groups), Without("g"))
-    assert findings[-1].text.endswith("(and 2 similar cases: group f, a consumer group)")
+    assert findings[-1].text.endswith("(and 2 similar cases: group `f`, a consumer group)")
 
 
 def waiting(waited_h, left_h=None):

@@ -48,7 +48,7 @@ def test_a_job_that_retains_a_tenth_of_a_brokers_space_is_named():
     assert retained_findings(*backlog("jobs"), {2: 6_000_000}, visible) == []
     (finding,) = retained_findings(*backlog("jobs"), {2: 4_000_000}, visible)
     assert finding.severity == Severity.WARNING
-    assert "on jobs has not finished the job at offset 150 of partition 0" in finding.text
+    assert "on `jobs` has not finished the job at offset 150 of partition 0" in finding.text
     assert "retains about 500 kB" in finding.text
 
 
@@ -68,7 +68,7 @@ def test_a_topic_that_waits_for_a_missing_queue_is_reported():
     image = image_with({"jobs": {"retention.queues": "senders,gone"}})
     listing, _ = backlog("jobs")
     (finding,) = missing_queue_findings(image, listing, visible)
-    assert "nothing from jobs, because its settings name the queue gone" in finding.text
+    assert "nothing from `jobs`, because its settings name the queue `gone`" in finding.text
     listing.problems.append("coordinator 1 is down")
     assert missing_queue_findings(image, listing, visible) == []
 

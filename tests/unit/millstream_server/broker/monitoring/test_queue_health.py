@@ -74,7 +74,7 @@ def test_a_warning_lasts_only_as_long_as_its_cause(configs, healthy, faulty, cod
     assert findings(configs, healthy) == []
     (finding,) = findings(configs, faulty)
     assert (finding.code, finding.severity, finding.advisory) == (code, Severity.WARNING, True)
-    assert finding.text.startswith("queue senders on jobs ")
+    assert finding.text.startswith("queue `senders` on `jobs` ")
     assert text in finding.text
 
 

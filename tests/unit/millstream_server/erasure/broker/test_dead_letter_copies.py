@@ -58,7 +58,7 @@ def test_the_dead_letters_of_groups_are_followed_through_the_setting_of_their_to
 
 def test_the_default_dead_letter_topic_is_named_without_a_queue_unless_it_is_selected():
     [warning] = find(selected=["mails"]).warnings()
-    assert "topic mails.failed is not selected" in warning
+    assert "topic `mails.failed` is not selected" in warning
     assert find(selected=["mails", "mails.failed"]).warnings() == []
 
 

@@ -46,5 +46,5 @@ def test_a_topic_that_is_being_restored_is_rejected():
 
 def test_a_restored_copy_that_is_not_selected_is_named():
     image = with_erasures(copies=(TopicCopy(topic_id=OTHER, source_topic_id=LOGS),))
-    assert "topic other is not selected" in select("logs", image=image)[1]
+    assert "topic `other` is not selected" in select("logs", image=image)[1]
     assert select("logs", "other", image=image) == (["logs", "other"], "")

@@ -64,7 +64,7 @@ async def test_a_hit_has_its_extracted_and_named_fields():
 async def test_an_extraction_that_matches_no_line_gets_one_warning(count):
     response = await MemoryCluster(logs=[LINES]).search('extract=<"needed <ms> ms">', count=count)
     [warning] = response.progress.warnings
-    assert warning.startswith('No searched line matches extract=<"needed <ms> ms">.')
+    assert warning.startswith('No searched line matches `extract=<"needed <ms> ms">`.')
 
 
 @pytest.mark.parametrize(

@@ -13,8 +13,8 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 
 LINE = {"level": "info", "status_code": 200, "took": "5ms", "user": None}
-NO_LEVEL = "has a known level. Search such lines for a word instead, such as error."
-NO_STATUS = "No searched line has the field status. Did you mean status_code?"
+NO_LEVEL = "has a known level. Search such lines for a word instead, such as `error`."
+NO_STATUS = "No searched line has the field `status`. Did you mean `status_code`?"
 
 
 async def warnings_of(cluster, query="", **fields):
@@ -29,10 +29,16 @@ async def warnings_of(cluster, query="", **fields):
         ("status>=500", NO_STATUS),
         ("status!=200", NO_STATUS),
         ("info OR NOT status=*", NO_STATUS),
-        ("@key.id=7", "No searched line has a key that is a JSON object with the member id."),
-        ("Took=5ms", "No searched line has the field Took. Did you mean took?"),
-        ("zone=a", "No searched line has the field zone. Their fields include level, status_code"),
-        ("took>1", "No searched line has a number in the field took. Fields with numbers include"),
+        ("@key.id=7", "No searched line has a key that is a JSON object with the member `id`."),
+        ("Took=5ms", "No searched line has the field `Took`. Did you mean `took`?"),
+        (
+            "zone=a",
+            "No searched line has the field `zone`. Their fields include `level`, `status_code`",
+        ),
+        (
+            "took>1",
+            "No searched line has a number in the field `took`. Fields with numbers include",
+        ),
     ],
 )
 async def test_a_missing_field_or_number_is_reported(query, warning):
@@ -74,7 +80,7 @@ async def test_a_count_by_a_missing_field_is_reported():
 
 async def test_every_topic_needs_levels_but_one_topic_with_a_field_is_enough():
     cluster = MemoryCluster(app=[[LINE], ["hi"]], plain=[["it broke"]])
-    assert await warnings_of(cluster, "level>=info") == [f"No searched line of plain {NO_LEVEL}"]
+    assert await warnings_of(cluster, "level>=info") == [f"No searched line of `plain` {NO_LEVEL}"]
     assert await warnings_of(cluster, "status_code=500") == []
 
 
@@ -88,7 +94,7 @@ async def test_only_the_lines_in_the_time_range_are_judged():
 async def test_a_warning_that_rests_on_a_sample_says_so_and_never_contradicts_a_hit():
     cluster = MemoryCluster(logs=[[*["in the zone"] * 3000, "zone=b"]])
     (warning,) = await warnings_of(cluster, "zone=a")
-    assert warning.startswith("No line in a sample of the searched lines has the field zone.")
+    assert warning.startswith("No line in a sample of the searched lines has the field `zone`.")
     assert await warnings_of(cluster, "zone=b") == []
 
 
@@ -108,7 +114,7 @@ async def test_a_leader_with_the_older_parser_is_reported():
 
     cluster = MixedCluster(new=[[LINE]], old=[[LINE]])
     (warning,) = await warnings_of(cluster, "level>=error")
-    assert warning.startswith("Results from old may be incomplete")
+    assert warning.startswith("Results from `old` may be incomplete")
     assert await warnings_of(cluster) == []
 
 
@@ -124,9 +130,9 @@ async def test_a_field_with_any_name_can_be_probed(name):
 @pytest.mark.parametrize(
     ("query", "name", "advice"),
     [
-        ("service=web", "respnseTime", "Did you mean responseTime?"),
-        ("", "responsetime", "Did you mean responseTime?"),
-        ("", "@route", "can supply the field path."),
+        ("service=web", "respnseTime", "Did you mean `responseTime`?"),
+        ("", "responsetime", "Did you mean `responseTime`?"),
+        ("", "@route", "can supply the field `path`."),
     ],
 )
 async def test_the_advice_for_a_missing_field_does_not_depend_on_the_first_lines(
@@ -137,7 +143,9 @@ async def test_the_advice_for_a_missing_field_does_not_depend_on_the_first_lines
     assert warning.endswith(advice)
 
 
-@pytest.mark.parametrize(("query", "hint"), [("route=/cart", "@route?"), ("word=502", "word=<…>")])
+@pytest.mark.parametrize(
+    ("query", "hint"), [("route=/cart", "`@route`?"), ("word=502", "`word=<…>")]
+)
 async def test_a_missing_field_that_resembles_a_term_of_the_language_gets_a_hint(query, hint):
     result = await MemoryCluster(logs=[[{"path": "/cart"}]]).search(query)
     [warning] = result.progress.warnings

@@ -16,11 +16,14 @@ async def hints_of(query, lines=(*[SHOP] * 100, CRON), **fields):
 @pytest.mark.parametrize(
     ("query", "start"),
     [
-        ("level>=error service=cron", "that matches service=cron has a known level."),
-        ("(boom OR bang) AND status=502", "that matches (boom OR bang) has the field status."),
-        ("service=cron status>=500", "that matches service=cron has a number in the field status."),
-        ("service=corn level=info", "has service=corn. Check the spelling."),
-        ("service=cron zone=a", "has the field zone."),
+        ("level>=error service=cron", "that matches `service=cron` has a known level."),
+        ("(boom OR bang) AND status=502", "that matches `(boom OR bang)` has the field `status`."),
+        (
+            "service=cron status>=500",
+            "that matches `service=cron` has a number in the field `status`.",
+        ),
+        ("service=corn level=info", "has `service=corn`. Check the spelling."),
+        ("service=cron zone=a", "has the field `zone`."),
     ],
 )
 async def test_the_cause_of_an_empty_result_is_named_once(query, start, fields):
@@ -51,4 +54,4 @@ async def test_a_client_can_skip_the_diagnosis(query):
 async def test_a_hint_that_rests_on_a_sample_says_so():
     lines = [SHOP, *[{**CRON, "message": "no status"}] * 3000]
     (hint,) = await hints_of("service=cron status=502", lines)
-    assert hint.startswith("No sampled line that matches service=cron")
+    assert hint.startswith("No sampled line that matches `service=cron`")

@@ -64,8 +64,8 @@ def test_drops_and_samples_are_described_but_masks_are_not():
         ended=[former(3, 1, name="health", where="path=/ping")],
     )
     assert mentioned(image) == {
-        "chatty": "The policy chatty has kept only 10% of all lines since 2026-01-29 12:00 UTC.",
-        "health": "The policy health has dropped the lines with `path=/healthz` since 2026-01-30 "
+        "chatty": "The policy `chatty` has kept only 10% of all lines since 2026-01-29 12:00 UTC.",
+        "health": "The policy `health` has dropped the lines with `path=/healthz` since 2026-01-30 "
         "12:00 UTC, and dropped the lines with `path=/ping` from 2026-01-28 12:00 UTC to "
         "2026-01-30 12:00 UTC.",
     }
@@ -150,6 +150,6 @@ def test_a_followed_search_notices_new_policies_and_new_topics():
 
 def test_a_confirmation_does_not_divide_a_period_but_a_pause_does():
     assert mentioned(image_of(current(1), ended=[former(5, 4), former(3, 1)])) == {
-        "noise": "The policy noise has dropped all lines since 2026-01-28 12:00 UTC, and dropped "
+        "noise": "The policy `noise` has dropped all lines since 2026-01-28 12:00 UTC, and dropped "
         "all lines from 2026-01-26 12:00 UTC to 2026-01-27 12:00 UTC."
     }

@@ -25,6 +25,11 @@ RECORDED = json.loads(gzip.decompress(RECORDING.read_bytes()))
 OLD_METADATA_VERSION = 9
 
 
+def without_backticks(result):
+    """Version 0.4.0 did not set the names in its warnings apart."""
+    return json.loads(json.dumps(result).replace("`", ""))
+
+
 def as_0_4_reads(form, data):
     """Return the content of a message, with the lists sorted whose order has no meaning."""
     message = form.FromString(data)
@@ -103,7 +108,7 @@ async def test_a_new_broker_asks_an_old_leader_as_an_old_broker_does(name, monke
     cluster = scans.new_cluster()
     cluster.image.metadata_version = OLD_METADATA_VERSION
     cluster.nodes[2].SearchSpan = old_leader
-    assert await scans.result_of(name, cluster) == RECORDED[name]["result"]
+    assert without_backticks(await scans.result_of(name, cluster)) == RECORDED[name]["result"]
     # For the newest hits, an old broker also scanned a chunk that it did not need.
     assert len(pending) == (1 if name == "newest hits" else 0)
 
@@ -111,7 +116,7 @@ async def test_a_new_broker_asks_an_old_leader_as_an_old_broker_does(name, monke
 @pytest.mark.parametrize("name", scans.CALLS)
 async def test_typed_messages_give_the_results_of_version_0_4(name):
     cluster = scans.new_cluster()
-    assert await scans.result_of(name, cluster) == RECORDED[name]["result"]
+    assert without_backticks(await scans.result_of(name, cluster)) == RECORDED[name]["result"]
     assert all(request.WhichOneof("kind") for request in cluster.requests)
 
 

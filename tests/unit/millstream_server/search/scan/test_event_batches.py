@@ -211,6 +211,6 @@ def test_overlapping_scans_count_an_unreadable_record_once():
         request = pb.SearchSpanRequest(start_offset=start, end_offset=end, query="absent")
         tally.add("orders", 2, scan(BatchSource(data), request, bool).unreadable)
     assert tally.warnings() == [
-        "8 records could not be decoded, and were read as bytes. The first is orders:2@1500: the "
+        "8 records could not be decoded, and were read as bytes. The first is `orders:2@1500`: the "
         "schema 9 is not registered."
     ]

@@ -181,7 +181,7 @@ def test_a_warning_in_a_bundle_concerns_only_its_own_chunk(monkeypatch, counting
     assert (counts(new), counts(old)) == ([1, 1, 1, 1], [0, 0, 0, 0])
     assert (new.response.standing.is_timely, old.response.standing.is_timely) == (True, False)
     assert not new.response.standing.results[0].warnings
-    assert "Some lines of old do not count" in old.response.standing.results[0].warnings[0]
+    assert "Some lines of `old` do not count" in old.response.standing.results[0].warnings[0]
 
 
 def test_each_chunk_of_a_bundle_is_read_with_its_own_parsers():

@@ -83,7 +83,7 @@ async def test_a_window_that_outlasts_the_retention_has_a_warning(leaders):
     short, long = leaders.put(), leaders.put("long", window_ms=120_000)
     await leaders.tick()
     assert short.warnings == []
-    assert "retention.ms of logs" in long.warnings[0]
+    assert "`retention.ms` of `logs`" in long.warnings[0]
 
 
 async def test_only_a_transaction_that_stays_open_is_a_gap(leaders):

@@ -88,7 +88,7 @@ async def test_each_query_has_its_own_warnings_until_a_line_has_the_field(leader
     misspelt, right = leaders.put(query="staus>=500"), leaders.put("right", query="status>=500")
     average = leaders.put("average", statistic="avg(took)")
     await leaders.tick()
-    assert "Did you mean status?" in misspelt.warnings[0]
+    assert "Did you mean `status`?" in misspelt.warnings[0]
     assert "'slow' is not a number" in average.warnings[0]
     assert right.warnings == []
     log.append(START_MS, {"staus": 200})

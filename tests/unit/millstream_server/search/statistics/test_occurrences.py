@@ -80,7 +80,8 @@ async def test_many_traces_are_an_estimate_that_says_so():
 
 
 @pytest.mark.parametrize(
-    ("top_by", "words"), [(OCCURRENCES, "number of requests"), ("", "count"), ("max(n)", "max(n)")]
+    ("top_by", "words"),
+    [(OCCURRENCES, "number of requests"), ("", "count"), ("max(n)", "`max(n)`")],
 )
 async def test_the_note_about_omitted_groups_calls_occurrences_requests(top_by, words):
     lines = [{"service": name, "n": 1} for name in ("shop", "shop", "bank")]

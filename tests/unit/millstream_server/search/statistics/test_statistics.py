@@ -126,21 +126,24 @@ async def test_values_that_are_not_numbers_are_skipped_with_a_warning():
     lines = [{"n": n} for n in (1, "2", [3, 4], "12ms", "-", None)] + ["took n=5", {}]
     assert await statistics_of(lines, "avg(n)", "distinct(n)") == (
         [3, 7],
-        ["Statistics skipped 2 of 7 values of n. Only numbers count, and '12ms' is not a number."],
+        [
+            "Statistics skipped 2 of 7 values of `n`. Only numbers count, and '12ms' is not a "
+            "number."
+        ],
     )
 
 
 async def test_a_misspelt_field_gets_one_warning():
     assert await statistics_of([{"bytes": 1}], "sum(byts)", "distinct(byts)") == (
         [None, 0],
-        ["No searched line has the field byts. Did you mean bytes?"],
+        ["No searched line has the field `byts`. Did you mean `bytes`?"],
     )
 
 
 async def test_a_field_that_only_other_lines_have_gets_a_warning():
     cluster = MemoryCluster(logs=[[{"a": 1}, {"b": 1}]])
     result = await cluster.search("a=1", count={"statistics": ["sum(b)"]})
-    assert result.progress.warnings == ["No counted line has a value in the field b."]
+    assert result.progress.warnings == ["No counted line has a value in the field `b`."]
 
 
 async def test_a_line_with_too_many_values_for_its_groups_is_reported():

@@ -162,7 +162,7 @@ def test_a_server_outside_its_client_moves_with_its_children_and_lines(skew):
     )
     assert built.starts == {"call": 0, "serve": 5, "sql": 10, "paid": 30}
     assert built["paid"].clock_shift_ns == -skew * MS
-    assert built.notes.startswith("Moved 2 spans of pay")
+    assert built.notes.startswith("Moved 2 spans of `pay`")
 
 
 @pytest.mark.parametrize(
@@ -479,4 +479,4 @@ def test_a_note_names_the_spans_that_were_shortened():
     time_ms, huge = span("INSERT", "GET", attributes={"db.statement": "(1)," * 5000})
     assert "Shortened" not in Built(span("GET"), (time_ms, huge)).notes
     notes = Built(span("GET"), (time_ms, shortened_span(huge, 4000))).notes
-    assert "Shortened 1 span on arrival to fit the topic's max.message.bytes: INSERT." in notes
+    assert "Shortened 1 span on arrival to fit the topic's max.message.bytes: `INSERT`." in notes

@@ -128,7 +128,7 @@ def test_a_search_with_hits_reports_the_hidden_lines(operator, producer, name):
     for options in ("", "--count", "--count-by service"):
         result = operator.run(f"search {name} {options}")
         assert result.code == 0, options
-        assert f"{name}:0 are hidden until an open transaction" in result.err, options
+        assert f"`{name}:0` are hidden until an open transaction" in result.err, options
     producer.commit_transaction()
     operator.wait_for_markers(name)
     assert "hidden" not in operator.run(f"search {name}").err

@@ -58,7 +58,7 @@ def test_the_path_of_a_parser_gives_the_route(run):
 def test_only_a_misspelt_field_of_hits_gets_a_hint(fields, address, capfd):
     assert main(["search", "access", "--fields", fields, "-b", address]) == 0
     notes = capfd.readouterr().err
-    assert ("has the field" in notes) == ("Did you mean status?" in notes) == (fields == "staus")
+    assert ("has the field" in notes) == ("Did you mean `status`?" in notes) == (fields == "staus")
 
 
 def test_a_list_of_fields_has_the_extracted_ones(run, address):

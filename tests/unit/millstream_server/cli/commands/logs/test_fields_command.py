@@ -75,11 +75,13 @@ def test_named_fields_get_a_row_for_each_value_and_a_missing_one_is_reported(run
         "  199  >99%  status===200",
         "    1   <1%  status===502",
     )
-    assert "no matching line has the field stauts; did you mean status?" in err
+    assert "no matching line has the field `stauts`; did you mean `status`?" in err
 
 
 def test_the_fields_within_a_named_object_are_suggested(run):
-    assert "req is an object; name its fields, such as req.url" in run("ids", "--field", "req")[2]
+    assert (
+        "`req` is an object; name its fields, such as `req.url`" in run("ids", "--field", "req")[2]
+    )
 
 
 def test_omitted_fields_and_inexact_counts_are_reported(run):

@@ -22,7 +22,7 @@ from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.slow
 
-SENTENCE = "The policy health has dropped the lines with `path=/healthz level=info` since "
+SENTENCE = "The policy `health` has dropped the lines with `path=/healthz level=info` since "
 SELECTOR = '{topic="logs"}'
 
 
@@ -67,8 +67,8 @@ def test_a_search_that_no_policy_can_affect_has_no_note(run, words):
 def test_many_policies_are_only_named():
     policies = {name: f"About {name}." for name in "abcdefghij"} | {"": "Others are forgotten."}
     assert policy_note(policies) == (
-        "Lines may be missing. The policies a, b, c, d, e, f, g, h and 2 more have dropped or "
-        "sampled lines: see `millstream policy list`. Others are forgotten."
+        "Lines may be missing. The policies `a`, `b`, `c`, `d`, `e`, `f`, `g`, `h` and 2 more have "
+        "dropped or sampled lines: see `millstream policy list`. Others are forgotten."
     )
 
 
@@ -88,7 +88,7 @@ def test_tail_mentions_a_policy_that_is_created_later_once(address):
         finally:
             tail.send_signal(signal.SIGTERM)
         [note] = tail.communicate()[1].splitlines()
-    assert b"The policy chatty has kept only 25% of the lines with `noise` since" in note
+    assert b"The policy `chatty` has kept only 25% of the lines with `noise` since" in note
 
 
 def test_the_results_of_the_sdk_have_the_policies_without_a_warning(address, caplog):

@@ -69,7 +69,7 @@ def run(address, tmp_path, capsys, caplog):
 def test_a_trial_warns_that_a_topic_of_events_has_no_parsers(admin):
     admin.create_topics([NewTopic("tanks", configs={"search.mode": "events"})])
     trial = admin.test_parser(Parser("tanks", topics=["tanks"], pattern=PATTERN))
-    assert "Searches apply no parser to tanks, which has search.mode=events." in trial.warnings
+    assert "Searches apply no parser to `tanks`, which has `search.mode=events`." in trial.warnings
 
 
 def test_create_and_test_show_fields_and_the_share_of_the_selected_lines(run):
@@ -95,8 +95,8 @@ def test_alter_and_delete_name_the_alert_rules_that_lose_a_field(run, admin):
     deleted = run("delete billing --yes")
     for rule in rules:
         admin.delete_alert(rule.name)
-    assert "alert rule orders uses order," in altered
-    assert "alert rule errors uses level," in deleted
+    assert "alert rule `orders` uses `order`," in altered
+    assert "alert rule `errors` uses `level`," in deleted
     assert (altered + deleted).count("alert rule") == 2
 
 
@@ -121,7 +121,7 @@ def test_a_parser_is_listed_described_and_deleted(run):
 
 
 def test_a_parser_can_precede_its_topics(run):
-    assert "No topic matches future, later.*" in run(f"{CREATE} --topics future,later.*")
+    assert "No topic matches `future`, `later.*`" in run(f"{CREATE} --topics future,later.*")
     assert "2 of 3 lines" in run("test billing --topics future,logs.shop")
 
 
@@ -137,7 +137,7 @@ def test_a_draft_is_compared_with_the_stored_parsers(run):
     run(CREATE)
     draft = "test wide --pattern '<first>|<rest>' --where"
     for source in ("", "--file FILE"):
-        assert "billing also matches 2" in run(
+        assert "`billing` also matches 2" in run(
             f"{draft} service=billing {source}", "\n".join(LINES)
         )
         assert "also matches" not in run(f"{draft} service=other {source}", "\n".join(LINES))
@@ -215,12 +215,12 @@ def test_ship_reports_an_exclusion_that_matches_nothing(run):
 def test_a_change_that_affects_a_policy_is_shown_and_needs_a_confirmation(run, admin, request):
     admin.create_policy(Policy("paid", "@logs", where="order=A-1", drop=True))
     request.addfinalizer(lambda: admin.delete_policy("paid"))
-    warning = "the policy paid would newly act on 1 of the newest 3 lines"
+    warning = "the policy `paid` would newly act on 1 of the newest 3 lines"
     assert warning in run(f"{CREATE} --dry-run")
     assert "pass --yes" in run(CREATE, succeeds=False)
     assert admin.list_parsers() == []
     assert warning in run(f"{CREATE} --yes")
     refusal = run("alter billing --pattern '<time>|<level>|<cart>|<message>'", succeeds=False)
-    assert "the policy paid would no longer act on 1 of" in refusal
+    assert "the policy `paid` would no longer act on 1 of" in refusal
     assert admin.describe_parser("billing").parser.pattern == PATTERN
-    assert "the policy paid would no longer act on 1 of" in run("delete billing --yes")
+    assert "the policy `paid` would no longer act on 1 of" in run("delete billing --yes")

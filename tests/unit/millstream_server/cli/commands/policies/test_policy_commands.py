@@ -166,7 +166,7 @@ def test_a_drop_of_most_lines_of_one_topic_needs_a_confirmation(run, address, to
     send(address, "state.users", ["noise"], key=b"compacted")
     printed = run(f"create p '@logs,{topic},future,state.*' --where noise --drop", succeeds=False)
     assert "would drop 1 of 5 lines of the last day" in printed
-    assert f"would drop most lines of {topic}: 1 of 1." in printed
+    assert f"would drop most lines of `{topic}`: 1 of 1." in printed
     assert "state.users" not in printed
 
 
@@ -187,7 +187,7 @@ def test_a_trial_counts_the_lines_and_the_errors_of_each_topic(admin, address, t
         topic: PolicyTopicCounts(3, 2, 0),
     }
     assert (trial.tested_lines, trial.affected_lines) == (7, 3)
-    assert trial.risks[0] == f"would drop most lines of {topic}: about 2 of 3"
+    assert trial.risks[0] == f"would drop most lines of `{topic}`: about 2 of 3"
 
 
 @pytest.mark.parametrize("reader", ["queue", "group"])
@@ -227,7 +227,7 @@ def test_a_trial_of_a_drop_omits_dead_letters_unlike_that_of_a_mask(admin, addre
 def test_a_misspelled_field_is_reported_although_another_field_matches(run, address, topic):
     send(address, topic, ['{"user": {"password": "x", "ssn": 7, "ssns": 8}}'])
     printed = run(f"create p {topic} --field pasword,ssn --dry-run")
-    assert "has the field pasword. Did you mean password?" in printed
+    assert "has the field `pasword`. Did you mean `password`?" in printed
     assert printed.count("Did you mean") == 1
 
 
@@ -277,7 +277,7 @@ def test_alter_changes_only_the_given_options_and_asks_like_create(run, admin):
 
 
 def test_list_and_describe_show_the_counts_and_the_skipped_topics(run, address, topic):
-    skipped = "skips these compacted topics: state.users"
+    skipped = "skips these compacted topics: `state.users`"
     assert "No policies" in run("list")
     assert skipped in run(f"create noise '{topic},state.*' --where noise --drop")
     send(address, topic, ["noise", "more noise", "signal"])
@@ -427,9 +427,9 @@ def risky_file(admin, tmp_path):
 def test_cluster_apply_warns_about_changed_policies_and_a_script_continues(run, risky_file):
     for options in ("--dry-run", ""):
         printed = run(f"apply {risky_file} {options}", group="cluster")
-        assert "oops would drop most lines of logs.shop: 4 of 4." in printed
-        assert "secrets will no longer mask: jwt." in printed
-        assert "Did you mean level?" in printed
+        assert "`oops` would drop most lines of `logs.shop`: 4 of 4." in printed
+        assert "`secrets` will no longer mask: `jwt`." in printed
+        assert "Did you mean `level`?" in printed
     assert "policy oops created" in printed
     assert "warning" not in run(f"apply {risky_file}", group="cluster")
 
@@ -449,7 +449,7 @@ def test_cluster_apply_continues_without_a_preview(run, risky_file, monkeypatch,
     else:
         fail_searches(monkeypatch)
     printed = run(f"apply {risky_file} --timeout 600", group="cluster")
-    assert "oops could not be tested" in printed
+    assert "`oops` could not be tested" in printed
     assert "policy oops created" in printed
 
 
@@ -481,7 +481,7 @@ def test_cluster_apply_shows_how_a_parser_affects_a_policy(run, admin, address, 
     file = tmp_path / "cluster.yaml"
     file.write_text(f"parsers: [{{name: p, topics: {topic}, pattern: '<order>|<message>'}}]")
     printed = run(f"apply {file} --dry-run", group="cluster")
-    assert "the policy orders would newly act on 1 of the newest 2 lines" in printed
+    assert "the policy `orders` would newly act on 1 of the newest 2 lines" in printed
 
 
 def test_a_preview_does_not_count_the_lines_that_a_mention_spares(address, admin, topic):
@@ -499,7 +499,7 @@ def test_a_mask_that_breaks_a_parser_gets_one_warning_and_no_question(run, admin
     send(address, topic, [line := "203.0.113.7 17"])
     created = f"create p {topic} --mask ip-address"
     for command in (created, "alter p --hash", "test p", "test p --file -"):
-        assert run(command, line).count("would break the parser tills") == 1
+        assert run(command, line).count("would break the parser `tills`") == 1
 
 
 def test_unmasked_values_are_reported_although_no_line_can_be_searched(run, admin, monkeypatch):
@@ -512,7 +512,7 @@ def test_dropped_errors_are_reported_without_a_failing_exit_code(run, admin, add
     admin.create_policy(Policy("p", topic, drop=True))
     send(address, topic, LINES)
     for printed in (run("list"), run("", group="health"), run("health --wait", group="cluster")):
-        assert "policy p has dropped 1 error line in the last 15 minutes" in printed
+        assert "policy `p` has dropped 1 error line in the last 15 minutes" in printed
 
 
 @pytest.mark.parametrize(

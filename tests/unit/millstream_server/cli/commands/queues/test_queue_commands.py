@@ -50,7 +50,7 @@ class Operator:
 
     def findings(self):
         found = self.admin.describe_health().findings
-        return {finding.code for finding in found if f" {self.name} " in finding.text}
+        return {finding.code for finding in found if f"`{self.name}`" in finding.text}
 
 
 @pytest.fixture(scope="module")
@@ -277,7 +277,7 @@ def test_erase_names_and_includes_current_and_former_dead_letter_topics(operator
 
     out, err = operator.run("erase NAME hunter2 --dry-run --format json")
     assert json.loads(out)["omittedDeadLetterTopics"] == topics
-    assert all(f"topic {topic} is not selected" in err for topic in topics)
+    assert all(f"topic `{topic}` is not selected" in err for topic in topics)
 
     erased = operator.json("erase NAME hunter2 --dead-letters --yes")
     assert (erased["recordCount"], erased["omittedDeadLetterTopics"]) == (4, [])
