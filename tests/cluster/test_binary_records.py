@@ -280,7 +280,7 @@ def test_previews_and_health_report_rejected_and_passed_records(admin, client, t
     for policy, verb in ((rejecting, "reject"), (passing, "store")):
         trial = admin.test_policy(policy)
         assert (trial.affected_lines, trial.binary_records, trial.examples) == (2, 2, ())
-        assert f"matches 2 binary records in {topic}. It would {verb} " in trial.warnings[0]
+        assert f"matches 2 binary records in `{topic}`. It would {verb} " in trial.warnings[0]
         trial = admin.test_policy(policy, lines=LINES)
         assert (trial.affected_lines, trial.binary_records, len(trial.examples)) == (2, 1, 1)
         assert f"matches 1 binary record. It would {verb} " in trial.warnings[0]
@@ -293,7 +293,7 @@ def test_a_mask_of_a_field_previews_and_rejects_an_unregistered_schema(admin, cl
     with Producer(**client) as producer:
         producer.send(topic, harmless).result()
         [warning, *_] = admin.test_policy(policy).warnings
-        assert f"at least 1 binary record in {topic}. It would reject " in warning
+        assert f"at least 1 binary record in `{topic}`. It would reject " in warning
         admin.apply_policies([policy])
         with pytest.raises(RejectedRecordError, match="schema is not registered"):
             producer.send(topic, harmless).result()

@@ -199,7 +199,7 @@ def test_a_table_shows_a_statistic_by_a_field_and_leads_to_the_lines(page):
     button(page, "Table").click()
     page.reload()
     groups = rows(page, "groups")
-    expect(cells(groups.first)).to_have_text(["/pay", "", "1.29 s", "60", "20%", ""])
+    expect(cells(groups.first)).to_have_text(["/pay", "", "1.3 s", "60", "20%", ""])
     assert [row["max(duration_ms)"] for row in run_copied_command(page)] == [1295, 10, None]
     with page.expect_download() as saved:
         button(page, "Download as CSV").click()

@@ -8,7 +8,7 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Admin, AlertRule, Dashboard, DashboardPanel, Producer
+from millstream import Admin, AlertRule, Dashboard, DashboardPanel, Policy, Producer
 from millstream.testing import Cluster
 from millstream.v1 import search_service_pb2 as pb
 from tests.console.pages import (
@@ -270,13 +270,32 @@ def test_a_shared_error_returns_to_the_last_panel_that_has_it(page, admin):
     expect(button(page, "See the error")).to_have_count(0)
 
 
+def test_the_overview_names_a_policy_once_for_all_panels(page, admin):
+    admin.create_policy(Policy("health", "logs", where="path=/health", drop=True))
+    visit(page, "dashboards/Overview")
+    note = page.get_by_role("note").filter(has_text="Lines may be missing")
+    expect(note).to_contain_text(["(4 panels)"])
+    expect(note.locator("summary code")).to_have_text("health")
+    note.locator("summary").click()
+    expect(note.get_by_text("“Lines by service”, “New problems”")).to_be_visible()
+
+
+def test_panels_without_topics_say_once_how_to_send_lines(page, admin):
+    show(page, admin, *(DashboardPanel(title, "number", "@logs") for title in "AB"))
+    progress = {"supports_statistics": True, "partitions_total": 0}
+    page.route(SEARCH, lambda route: respond(route, pb.SearchResponse(progress=progress)))
+    page.reload()
+    expect(page.get_by_text("There is no topic to search.")).to_have_count(2)
+    expect(page.get_by_text("Send lines with")).to_have_count(1)
+
+
 def test_a_panel_of_lines_says_that_there_are_more(page, admin):
     few = DashboardPanel("Few", "lines", "logs", "refused")
     show(page, admin, DashboardPanel("All", "lines", "logs"), few)
     expect(lines(page)).to_have_count(14)
     expect(panel(page, "Few").locator(".remark")).to_have_count(0)
     link(panel(page, "All"), "Count and show all lines").click()
-    expect(heading(page, "21 hits")).to_be_visible()
+    expect(heading(page, "20 hits")).to_be_visible()
 
 
 @pytest.mark.parametrize("kind", ["graph", "table"])

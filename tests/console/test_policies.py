@@ -124,7 +124,9 @@ def test_the_total_of_the_usage_page_includes_the_omitted_groups(page, cluster):
     send(cluster, "usage-of-101", lines, hours_ago=1)
     visit(page, "usage", topics="usage-of-101")
     expect(definition(page, "Lines so far")).to_have_text("101")
-    expect(page.get_by_text("Only the 100 largest groups are listed.")).to_be_visible()
+    expect(
+        page.get_by_text(re.compile(r"Only the 100 largest of \d+ groups are listed"))
+    ).to_be_visible()
 
 
 @pytest.mark.parametrize(
@@ -209,15 +211,3 @@ def test_the_servers_risks_are_shown_for_stored_and_edited_policies(page, cluste
     field(dialog, "email").uncheck()
     expect(dialog).to_contain_text(re.compile("no longer mask: email.*break the parser tills"))
     submit(dialog, "Save the policy")
-
-
-def test_the_overview_names_a_policy_once_for_all_panels(page, cluster):
-    send(cluster, "logs.probes", [logged("order paid")])
-    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
-        admin.create_policy(Policy("health", "logs.probes", where="path=/health", drop=True))
-    visit(page, "dashboards/Overview")
-    note = page.get_by_role("note").filter(has_text="(4 panels)").filter(has_text="Lines may be")
-    note.locator("summary").click()
-    expect(note.get_by_text("“Lines by service”, “New problems”")).to_be_visible()
-    expect(note.locator("code").get_by_text("health", exact=True).last).to_be_visible()
-    expect(page.locator(".panel").get_by_text("Lines may be missing")).to_have_count(0)

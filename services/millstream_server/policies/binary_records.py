@@ -46,7 +46,7 @@ def preview_warning(policy: Policy, counts: Mapping[str, int], *, is_exact: bool
     """Return the warning for a preview that has found binary records in some topics. The lines of a
     request have an empty topic."""
     records = ("" if is_exact else "at least ") + counted(sum(counts.values()), "binary record")
-    topics = sorted(filter(None, counts))
+    topics = [as_code(topic) for topic in sorted(counts) if topic]
     if len(topics) > _NAMED_TOPICS_MAX:
         topics[_NAMED_TOPICS_MAX:] = ["other topics"]
     found = f"The policy matches {records}" + (f" in {', '.join(topics)}" if topics else "")

@@ -114,7 +114,7 @@ class ParserChecks:
         for name, reason in sorted(reasons.items()):
             unchecked[reason].append(name)
         return warnings + [
-            f"{MASK_NOT_CHECKED}: {', '.join(names)} ({reason})."
+            f"{MASK_NOT_CHECKED}: {listed_as_code(names)} ({reason})."
             for reason, names in unchecked.items()
         ]
 

@@ -38,8 +38,8 @@ def bytes_notes(query: str, topics: Iterable[str], registry: SchemaRegistry) -> 
         if (topic := topic_of(name)) in searched and _has_bytes(registry, ids):
             return [
                 f"A search for words does not read the fields of bytes in {as_code(topic)}. To "
-                "find a text "
-                'there, search for `secret_regex=<"TEXT">`. An erasure always reads these fields.'
+                'find a text there, search for `secret_regex=<"TEXT">`. An erasure always reads '
+                "these fields."
             ]
     return []
 

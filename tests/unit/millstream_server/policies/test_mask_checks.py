@@ -48,10 +48,10 @@ def send(address, topic, lines, service="till"):
         ({"regex": f"(?i){TILLS}$"}, f"{SALE}\n  at pay()", LOST),
         ({"regex": TILLS}, json.dumps({"log": f"{SALE}\n", "stream": "stdout"}), LOST),
         ({"regex": TILLS + r"(?: \w+=\d+)?" * 90}, SALE, LOST),
-        ({"regex": r"^[\d.]+ (?P<level>\w) "}, SALE, "level"),
-        ({"regex": r"(?P<client>[\d.]+)", "where": "service=till"}, SALE, "client"),
+        ({"regex": r"^[\d.]+ (?P<level>\w) "}, SALE, "`level`"),
+        ({"regex": r"(?P<client>[\d.]+)", "where": "service=till"}, SALE, "`client`"),
         ({"pattern": "<client>-<order>"}, "203.0.113.7-17", "`client`, `order`"),
-        ({"pattern": "<order>|<_>", "where": "peer=203.*"}, "17| peer=203.0.113.7", "order"),
+        ({"pattern": "<order>|<_>", "where": "peer=203.*"}, "17| peer=203.0.113.7", "`order`"),
         ({"pattern": "<client> E <order>"}, SALE, None),
         ({"regex": r"^(?P<order>\d+)\|(?P<message>.*)"}, "17|from 203.0.113.7", None),
     ],
@@ -94,7 +94,7 @@ def test_a_preview_names_the_parsers_that_it_had_no_time_for(admin, address, top
     send(address, topic, [SALE])
     trial = admin.test_policy(Policy("p", topic, mask="ip-address"))
     assert trial.affected_lines == 1
-    assert "not checked against these parsers: tills" in trial.warnings[0]
+    assert "not checked against these parsers: `tills`" in trial.warnings[0]
 
 
 def test_a_preview_names_a_parser_that_has_no_lines_to_check(admin, address):
@@ -104,7 +104,9 @@ def test_a_preview_names_a_parser_that_has_no_lines_to_check(admin, address):
 
     admin.apply_parsers([Parser("tills", topics=["empty"], regex=r"^(?P<client>[\d.]+) E ")])
     [without_topic] = warnings()
-    assert "not checked against these parsers: tills (they match no searched line" in without_topic
+    assert (
+        "not checked against these parsers: `tills` (they match no searched line" in without_topic
+    )
     admin.create_topics([NewTopic("empty", 1)])
     assert warnings() == [without_topic]
     send(address, "empty", ["another program greets 203.0.113.7"])

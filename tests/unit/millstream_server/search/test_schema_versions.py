@@ -140,9 +140,9 @@ async def test_groups_and_statistics_are_referred_to_both_names_or_to_sql():
         "table in `millstream sql`, which resolves the versions."
     ]
     by_email, by_currency, average = await subject.warnings("", ["email", "cur"], ["avg(fee)"])
-    assert "Name email and mail, or use the topic's own table" in by_email
+    assert "Name `email` and `mail`, or use the topic's own table" in by_email
     assert "lack the field `cur`, and a search does not apply its default `USD`" in by_currency
-    assert "avg(fee) omits their records" in average
+    assert "`avg(fee)` omits their records" in average
     complete = ["sum(total)", "sum(amount)", "sum(fee)"]
     assert await subject.warnings("", ["email", "mail", "note"], complete) == []
 

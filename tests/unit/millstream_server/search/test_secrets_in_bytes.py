@@ -101,5 +101,5 @@ async def test_a_search_for_a_word_that_only_bytes_have_names_the_query_that_fin
     [note] = found.progress.notes
     assert not found.hits
     assert "does not read the fields of bytes in `logs`" in note
-    [query] = (word.rstrip(".") for word in note.split() if "TEXT" in word)
+    [query] = (code for code in note.split("`") if "TEXT" in code)
     assert len((await log.search(query.replace("TEXT", "hunter2"))).hits) == 1

@@ -116,11 +116,12 @@ function Cut({ progress, part }: Result) {
 
 function NoTopics({ progress }: { progress: SearchProgress }) {
   const reasons = [...new Set([...progress.warnings, ...progress.hints])].map(sentence);
+  const text = `${reasons.join(" ") || "There are no logs yet."} Send lines with \`millstream ship\`.`;
   return (
-    <p className="panel-empty">
-      {withCode(reasons.join(" ") || "There are no logs yet.")} Send lines with{" "}
-      <code>millstream ship</code>.
-    </p>
+    <>
+      <PageNotice tone="info" text={text} />
+      <p className="panel-empty">There is no topic to search.</p>
+    </>
   );
 }
 

@@ -175,10 +175,8 @@ def _warnings(queue: "QueueInfo") -> Iterator[str]:
         )
     blocked = {one.problem: one for one in reversed(queue.partitions) if one.problem}
     for problem, one in blocked.items():
-        yield (
-            f"warning: queue {as_code(queue.group_id)} {problem} (partition "
-            f"{one.topic}:{one.partition})"
-        )
+        place = as_code(f"{one.topic}:{one.partition}")
+        yield f"warning: queue {as_code(queue.group_id)} {problem} (partition {place})"
 
 
 def _notes(queue: "QueueInfo") -> Iterator[str]:

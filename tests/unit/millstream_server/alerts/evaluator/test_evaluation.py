@@ -220,7 +220,7 @@ def test_only_the_rules_that_match_an_import_warn_about_it(site, monkeypatch, ho
     [warning] = wait_until(lambda: site.admin.describe_alert("errors").warnings)
     assert "taken for an import" in warning
     assert warning.endswith("This warning ends 15m after the last such line.")
-    assert ("(errors)" in site.finding("ALERT_LINES_LATE")) == needs_action
+    assert ("(`errors`)" in site.finding("ALERT_LINES_LATE")) == needs_action
 
     site.create("younger", "level=error", above=0)
     site.create("infos", "level=info", above=0)
@@ -362,7 +362,7 @@ def test_a_rule_that_loses_its_parser_is_unknown_and_resolves_nothing(site):
     site.admin.delete_parser("own")
     wait_until(lambda: "no parser supplies `@route`, `ms`" in site.evaluated("slow").error)
     assert site.evaluated("slow", 1000).state == "unknown"
-    wait_until(lambda: "(slow)" in site.finding("ALERT_RULES_DOUBTFUL"))
+    wait_until(lambda: "(`slow`)" in site.finding("ALERT_RULES_DOUBTFUL"))
     wait_until(lambda: site.evaluated("busy").state == "ok")
 
     site.admin.create_parser(parser)
@@ -421,7 +421,7 @@ def test_a_misspelt_field_is_not_ok(site):
     info = site.evaluated("typo")
     assert info.state == "unknown"
     assert "Did you mean `service`?" in info.warnings[0]
-    wait_until(lambda: "(typo)" in site.finding("ALERT_RULES_DOUBTFUL"))
+    wait_until(lambda: "(`typo`)" in site.finding("ALERT_RULES_DOUBTFUL"))
 
 
 def test_a_rule_on_levels_is_ok_once_any_of_its_topics_has_levels(site):
@@ -451,7 +451,7 @@ def test_a_rule_for_rare_lines_is_only_a_note_of_the_health_check(site, fields):
     for _ in range(20):
         site.log(time="now", query="SELECT 1", query_type="read")
     site.create("slow", **fields)
-    wait_until(lambda: "(slow)" in site.finding("ALERT_RULES_AWAIT_FIELDS"))
+    wait_until(lambda: "(`slow`)" in site.finding("ALERT_RULES_AWAIT_FIELDS"))
     findings = site.admin.describe_health().findings
     assert {found.status for found in findings if found.code.startswith("ALERT")} == {"OK"}
     assert site.admin.describe_alert("slow").warnings
@@ -515,7 +515,7 @@ def test_only_deleting_the_last_topic_of_a_pattern_notifies(site, monkeypatch):
     assert not site.webhook.requests
     site.admin.delete_topics([site.topic])
     assert f"'{site.topic}*'" in site.received(kind="error", status="firing")["summary"]
-    wait_until(lambda: "(orphan)" in site.finding("ALERT_RULES_FAILING"))
+    wait_until(lambda: "(`orphan`)" in site.finding("ALERT_RULES_FAILING"))
 
 
 def test_a_backtest_finds_the_firings_of_every_kind(site):

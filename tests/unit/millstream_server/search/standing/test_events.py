@@ -40,7 +40,7 @@ async def test_a_rule_counts_only_the_unreadable_records_of_its_window(leaders):
     assert warning.endswith("@2`: the schema 12 is not registered.")
     [warning] = series.window_warnings(await leaders.tick(20_000))
     assert warning.startswith("2 records could not be decoded")
-    assert warning.endswith("@3: the schema 13 is not registered.")
+    assert warning.endswith("@3`: the schema 13 is not registered.")
     assert series.window_warnings(await leaders.tick(40_000)) == []
 
 
