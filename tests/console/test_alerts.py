@@ -127,7 +127,7 @@ def test_a_chart_becomes_a_rule_after_a_test_against_the_past(page, enter, admin
     field(dialog, "URL").fill(webhook.url)
     submit(dialog, "Create the rule")
     expect(definition(page, "Condition")).to_have_text(
-        "max(ms) above 450.5 in 5 min, for each level"
+        "max(ms) above 450.5 ms in 5 min, for each level"
     )
     rule = admin.describe_alert("shop-slow-max-ms").rule
     assert (list(rule.topics), rule.query, list(rule.destinations)) == ([TOPIC], "Slow", ["team"])

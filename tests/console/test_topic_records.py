@@ -287,7 +287,7 @@ def test_a_search_of_a_large_unsealed_topic_suggests_sealing_once(page, admin, p
     ):
         visit(page, path, **parameters)
         expect(result).to_be_visible()
-        expect(page.locator(".notice.info code")).to_have_text([command])
+        expect(page.locator(".notice.info code")).to_have_text(["bulk", command])
         expect(page.get_by_text("is not sealed")).to_have_count(1)
     visit(page, "topics/numbers")
     expect(rows(page, "records")).to_have_count(50)

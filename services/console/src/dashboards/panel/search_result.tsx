@@ -69,7 +69,7 @@ export const SearchResult = memo(function SearchResult({ panel, result, name }: 
         <PageNotice tone="note" text={HIDDEN_TOPICS} />
       )}
       <Unreadable {...result} />
-      <PageNotices tone="note" texts={progress?.notes ?? []} />
+      <PageNotices tone="info" texts={progress?.notes ?? []} />
       <RemovalNote policies={progress?.removingPolicies ?? []} />
     </>
   );
