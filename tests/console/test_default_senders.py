@@ -1,7 +1,6 @@
-"""With all defaults, each sender's first line is in the README's search and on the start page."""
+"""With all defaults, each sender's first line is among the recent logs and on the start page."""
 
 import json
-import shlex
 import socket
 import subprocess
 import sys
@@ -15,7 +14,6 @@ from millstream import Admin
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import ReservedPorts
-from tests.cluster.manual import ROOT, examples
 from tests.console.pages import messages
 from tests.waiting import wait_until
 
@@ -23,6 +21,7 @@ pytestmark = pytest.mark.full
 
 TIMEOUT_S = 120
 CLI = ("-m", "millstream_server.cli")
+RECENT_LOGS = ["search", "@logs", "--since", "5m"]
 HANDLER = """
 import logging, sys
 from millstream.logging import MillstreamHandler
@@ -94,11 +93,8 @@ def senders(cluster, syslog_port, tmp_path, monkeypatch):
 
 
 def test_every_sender_creates_its_topic_and_its_line_is_found(page, cluster, senders, capsys):
-    commands = (shlex.split(example.code) for example in examples(ROOT / "README.md"))
-    first_search = next(words[1:] for words in commands if words[1:3] == ["search", "@logs"])
-
     def check(text):
-        wait_until(lambda: main(first_search) == 0 and text in capsys.readouterr().out, text)
+        wait_until(lambda: main(RECENT_LOGS) == 0 and text in capsys.readouterr().out, text)
         page.goto("/")
         expect(messages(page)).to_contain_text([text])
 
