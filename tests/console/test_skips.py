@@ -1,10 +1,13 @@
 """Skipping a record and resetting one partition, in a browser."""
 
+from dataclasses import dataclass
+
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
+from millstream import Admin, Consumer, NewTopic, Producer, Topic, TopicPartition
 from millstream.record import queue_headers
+from millstream.record.schema_ids import prefix
 from millstream.testing import Cluster
 from tests.console.pages import (
     PHONE,
@@ -19,6 +22,12 @@ from tests.console.pages import (
     visit,
 )
 from tests.waiting import wait_until
+
+
+@dataclass
+class Claim:
+    id: int
+    reason: str
 
 
 @pytest.fixture(scope="module")
@@ -74,6 +83,23 @@ def test_a_skip_lists_and_copies_the_records_that_it_passes_over(page, cluster, 
         expect(page.get_by_text("Copied 3 records to orders.failed.")).to_be_visible()
         expect(rows(page, "rebalances").first).to_contain_text("had to give up a partition")
     assert offsets(admin, "orders") == [1, 4]
+
+
+def test_a_skip_shows_typed_records_decoded(page, cluster, admin):
+    claims = Topic("claims", Claim)
+    admin.create_topics([NewTopic("claims", 1)])
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        producer.send(claims, Claim(id=7, reason="broken"))
+        producer.send("claims", prefix(99) + b"\x06tea\x88\x0e\xff\xfe")
+    admin.alter_group_offsets("claims", {TopicPartition("claims", 0): 0})
+    # The first decoding starts a worker, for which a preview waits only briefly.
+    admin.describe_record("claims", 0, 0)
+    visit(page, "groups/claims")
+    dialog = open_dialog(page, "Skip a record of claims:0")
+    field(dialog, "Offset of the record").fill("1")
+    expect(rows(dialog, "skipped-records")).to_contain_text(
+        ['{"id":7,"reason":"broken"}', "Cannot be decoded: the schema 99 is not registered"]
+    )
 
 
 @pytest.mark.full

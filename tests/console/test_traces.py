@@ -168,7 +168,7 @@ def test_the_overview_counts_each_request_once_and_leads_to_a_slow_statement(pag
     visit(page, "dashboards/Overview")
     expect(link(panel(page, "Lines by service"), "shop 4")).to_be_visible()
     routes = panel(page, "Slowest routes").locator("tbody tr")
-    counts = [r"^/orders.*[\d.]5\d+%$", "^/pay", "^/logo"]
+    counts = [r"^/orders950 ms5\d+%$", "^/pay", "^/logo"]
     expect(routes).to_have_text(list(map(re.compile, counts)))
     link(routes, "/orders").click()
     dialog = page.get_by_role("dialog", name=f"Example trace {SLOW}")

@@ -10,7 +10,7 @@ export function Fencing({ reset }: { reset: ResetPartitionResponse }) {
     <p className="muted">
       {names.length
         ? `The member ${listed(names)} has to give up the partition, and continues at the new offset. If it hangs and no longer polls, restart it.`
-        : "No member owns the partition now. A consumer that assigns it to itself needs a restart."}
+        : "No member owns the partition now. If a consumer reads it with a manual assignment, restart that consumer."}
     </p>
   );
 }

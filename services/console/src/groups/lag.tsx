@@ -23,8 +23,9 @@ export function StatusBadge({ status }: { status: ConsumptionStatus | undefined 
   return <Badge tone={tone}>{name}</Badge>;
 }
 
+/** The state concerns only the membership. A stable group may be stuck, so it is not green. */
 export function StateBadge({ state }: { state: GroupState }) {
-  if (state === GroupState.STABLE) return <Badge tone="ok">Stable</Badge>;
+  if (state === GroupState.STABLE) return <Badge tone="neutral">Stable</Badge>;
   if (state === GroupState.EMPTY) return <Badge tone="neutral">No members</Badge>;
   return <Badge tone="warning">Rebalancing</Badge>;
 }

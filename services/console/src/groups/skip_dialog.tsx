@@ -1,6 +1,7 @@
 /** Moves a group past one record, and past exactly the earlier records that its preview shows. */
 
 import type {
+  DecodedExcerpt,
   SkippedRecord,
   SkipRecordResponse,
 } from "@millstream/v1/group_coordinator_service_pb";
@@ -162,13 +163,25 @@ function Preview({ preview, topic }: { preview: SkipRecordResponse; topic: strin
 
 const CONTENT_COLUMNS = [
   { title: "Time", minor: true, cell: (one: SkippedRecord) => dateTime(one.timestampMs ?? 0) },
-  { title: "Key", minor: true, cell: (one: SkippedRecord) => excerpt(one.key, one.keySize) },
-  { title: "Value", cell: (one: SkippedRecord) => excerpt(one.value, one.valueSize) },
+  {
+    title: "Key",
+    minor: true,
+    cell: (one: SkippedRecord) => excerpt(one.key, one.keySize, one.decodedKey),
+  },
+  {
+    title: "Value",
+    cell: (one: SkippedRecord) => excerpt(one.value, one.valueSize, one.decodedValue),
+  },
 ];
 
 /** Shows the beginning of a key or value that has `size` bytes. */
-function excerpt(start: Uint8Array | undefined, size: number) {
+function excerpt(start: Uint8Array | undefined, size: number, decoded?: DecodedExcerpt) {
   if (!start) return UNKNOWN;
+  if (decoded?.problem) {
+    const problem = oneLine(decoded.problem, TEXT_LENGTH_MAX);
+    return <span className="wrap muted">Cannot be decoded: {problem}</span>;
+  }
+  if (decoded) return <span className="wrap">{oneLine(decoded.text, TEXT_LENGTH_MAX)}</span>;
   try {
     // The beginning may end within a character.
     const stream = start.length < size;

@@ -120,16 +120,21 @@ export function TraceDialog({ id, timeMs, isExample, onClose }: Props) {
 }
 
 function Totals({ summary }: { summary: TraceSummary }) {
-  const { spans, failedSpans, lines, services, durationNs, startNs } = summary;
+  const { spans, failedSpans, lines, services, standInTopics, durationNs, startNs } = summary;
   const parts = [
     spans && counted(spans, "span") + (failedSpans ? ` (${count(failedSpans)} failed)` : ""),
     lines && counted(lines, "line"),
   ];
+  const topics = standInTopics.length;
+  const sources = [
+    services.length > topics && counted(services.length - topics, "service"),
+    topics && counted(topics, "topic"),
+  ].filter(Boolean);
   return (
     <>
       <strong>
         {parts.filter(Boolean).join(" and ")}
-        {services.length > 0 && ` from ${counted(services.length, "service")}`}
+        {sources.length > 0 && ` from ${sources.join(" and ")}`}
         {durationNs > 0 && ` within ${fineDuration(Number(durationNs) / 1e6)}`}
       </strong>
       , beginning {dateTime(startNs / 1_000_000n)}.{" "}

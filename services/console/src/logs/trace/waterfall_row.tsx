@@ -66,8 +66,9 @@ export function WaterfallRow({ entry: { row, descendants }, summary, isOpen, ...
             {row.service && (
               <span className="service">{oneLine(row.service, SERVICE_LENGTH_MAX)} </span>
             )}
-            <Marks row={row} />
+            <Severity row={row} />
             <span className="text">{text}</span>
+            <Delivery row={row} />
             {props.isCollapsed && descendants > 0 && <small> +{counted(descendants, "row")}</small>}
             {row.omittedSpans > 0 && <small> +{counted(row.omittedSpans, "span")} not shown</small>}
             {detail && <span className="detail"> {detail}</span>}
@@ -112,12 +113,15 @@ export function WaterfallRow({ entry: { row, descendants }, summary, isOpen, ...
   );
 }
 
-function Marks({ row }: { row: TraceRow }) {
-  const isLine = row.kind === Kind.LINE;
+function Severity({ row }: { row: TraceRow }) {
+  if (row.kind === Kind.LINE) return row.level && <b className="level">{escaped(row.level)} </b>;
+  return classOf(row.level) === "error" && <Badge tone="bad">failed</Badge>;
+}
+
+/** These marks follow the name, so that a narrow column cuts them off first. */
+function Delivery({ row }: { row: TraceRow }) {
   return (
     <>
-      {isLine && row.level && <b className="level">{escaped(row.level)} </b>}
-      {!isLine && classOf(row.level) === "error" && <Badge tone="bad">failed</Badge>}
       {row.attempt > 0 && <Badge tone="neutral">attempt {count(row.attempt)}</Badge>}
       {row.waitedNs !== undefined && <Badge tone="neutral">waited {nsText(row.waitedNs)}</Badge>}
     </>

@@ -96,5 +96,6 @@ def _note_members(invocation: Invocation, reset: "PartitionReset", verb: str) ->
         )
     if not reset.fenced_members:
         invocation.output.note(
-            "No member owns the partition. A consumer that assigns it to itself needs a restart."
+            "No member owns the partition. If a consumer reads it with a manual assignment, "
+            "restart that consumer."
         )
