@@ -46,7 +46,8 @@ function Replica(props: ReplicaProps) {
 
 function Isr({ partition }: { partition: Partition }) {
   if (partition.leaderId === undefined) return <Badge tone="bad">No leader</Badge>;
-  const text = `${partition.inSyncReplicaIds.length} of ${partition.replicaIds.length}`;
+  // The spaces do not break, so that a narrow column keeps the figures on one line.
+  const text = `${partition.inSyncReplicaIds.length}\u00a0of\u00a0${partition.replicaIds.length}`;
   if (partition.underMinInSyncReplicas) return <Badge tone="bad">{text}, below the minimum</Badge>;
   return partition.underReplicated ? <Badge tone="warning">{text}</Badge> : text;
 }
