@@ -586,6 +586,9 @@ class Settings:
             shards=ShardConfig(log_retry_ms_max=500, stop_timeout_ms=5_000),
             # Members that start together share the first generation, so only faults cause others.
             classic_gathering_ms=700,
+            # The generations of a deleted group start again at 1, and the checks could not tell
+            # that from a lost generation.
+            empty_group_retention_ms=3_600_000,
             transactions=transactions or TransactionConfig(),
         )
 
