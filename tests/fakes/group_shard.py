@@ -42,6 +42,7 @@ class StoredShard:
 
     def store(self, result):
         self.log += result.records
+        self.core.responses_sent(result, self.now)
         for ticket, answer in result.answers:
             assert ticket not in self.answers
             self.answers[ticket] = answer

@@ -6,6 +6,7 @@ result before it sends replies and pushes. Requests and the replay change the st
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from millstream_server.coordinator.groups.handlers.added_partitions import (
     assigned_counts,
@@ -158,6 +159,10 @@ class GroupShard:
             elif own:
                 self._rebalance_if_topics_changed(group, former, changes, now)
         return changes.result(None)
+
+    def responses_sent(self, result: GroupResult[Any], now: Moment) -> None:
+        """Take note that a result has been stored, so that its responses are being sent."""
+        self._classic_rebalancer.resume_sessions(result.answered_members, now)
 
     def fire(self, now: Moment) -> Iterator[GroupResult[None]]:
         """Run the timers that are due; yields one result per timer."""

@@ -86,6 +86,8 @@ class GroupRuntime(ShardRuntime[GroupShard]):
 
     def _on_stored(self, result: ShardResult[Any, Any]) -> None:
         assert isinstance(result, GroupResult)
+        if result.answered_members:
+            self.core.responses_sent(result, self._now())
         if self._awaiting_outcomes:
             groups = {
                 record.group_id

@@ -84,3 +84,24 @@ def test_a_generation_is_not_used_again_after_the_group_was_empty():
     shard.take_over()
     (new,) = shard.stable("")
     assert new.generation > old.generation
+
+
+@pytest.mark.parametrize("request_name", ["join", "sync", "restart"])
+def test_a_session_runs_only_from_the_response_that_a_slow_write_has_delayed(
+    request_name, monkeypatch
+):
+    shard = ClassicShard()
+    (member,) = shard.gathered("a") if request_name == "sync" else shard.stable("a")
+    unstored = []
+    with monkeypatch.context() as patch:
+        patch.setattr(shard, "store", unstored.append)
+        if request_name == "sync":
+            shard.sync(member)
+        else:
+            shard.join(member.member_id if request_name == "join" else "", "a")
+    shard.wait(SESSION_MS + 1)
+    shard.store(*unstored)
+    shard.wait(SESSION_MS - 1)
+    assert shard.group.member_count == 1
+    shard.wait(1)
+    assert shard.group.member_count == 0

@@ -142,6 +142,8 @@ class ClassicMembership:
             reason = AssignmentReason.RECONNECTED
         if reply is None:
             self._rebalancer.join(group, member_id, ticket, reason, changes, now)
+        else:
+            self._rebalancer.suspend_session(group, member_id, changes)
         return changes.result(reply)
 
     def sync(

@@ -96,6 +96,8 @@ class ClassicRebalancer:
         self._config = config
         # Has an entry for every classic group with members.
         self._rounds: dict[str, _RebalanceRound] = {}
+        # The responses to joins and syncs that wait for a write, by (group id, member id).
+        self._unsent: Counter[tuple[str, str]] = Counter()
 
     def loaded(self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment) -> None:
         """Resume a group after the replay."""
@@ -129,6 +131,25 @@ class ClassicRebalancer:
         self._timers.set(
             (CLASSIC_SESSION, group.group_id, member_id), now.monotonic_ms + timeout_ms
         )
+
+    def suspend_session(
+        self, group: ConsumerGroup, member_id: str, changes: GroupResultBuilder
+    ) -> None:
+        """Keep a member until ``resume_sessions`` reports that this result's response was sent.
+        It sends no heartbeats meanwhile, so a slow write would remove it in every rebalance."""
+        self._unsent[group.group_id, member_id] += 1
+        changes.answered_members.append((group.group_id, member_id))
+
+    def resume_sessions(self, members: Iterable[tuple[str, str]], now: Moment) -> None:
+        """Restart the sessions of the ``answered_members`` of a result that has been stored."""
+        for key in members:
+            self._unsent[key] -= 1
+            if not self._unsent[key]:
+                del self._unsent[key]
+            group_id, member_id = key
+            group = self._state.group(group_id)
+            if group is not None and member_id in group.classic_members:
+                self.renew(group, member_id, now)
 
     def join(
         self,
@@ -176,7 +197,7 @@ class ClassicRebalancer:
                 return
             _change(group, replace(classic, phase=ClassicPhase.SETTLED), changes)
             self._observer.rebalance_finished(group.group_id, now.monotonic_ms - current.started_ms)
-        for waiting_id, held in self._take_held(group, now):
+        for waiting_id, held in self._take_held(group, changes):
             assignment = group.classic_assignments.get(waiting_id, b"")
             changes.answer(
                 held, ClassicSyncReply(classic.protocol_type, group.assignor, assignment)
@@ -224,7 +245,7 @@ class ClassicRebalancer:
     ) -> GroupResult[None]:
         """Remove a member whose session has timed out, unless it is waiting for a response."""
         group, changes = self._state.groups[group_id], GroupResultBuilder(self._state)
-        if member_id in self._rounds[group_id].held:
+        if member_id in self._rounds[group_id].held or (group_id, member_id) in self._unsent:
             self.renew(group, member_id, now)
         elif not self._defer_if_stalled((CLASSIC_SESSION, group_id, member_id), due_ms, now):
             self.remove(group, [member_id], AssignmentReason.MEMBER_FENCED, changes, now)
@@ -267,7 +288,7 @@ class ClassicRebalancer:
         if classic.phase is ClassicPhase.SETTLED:
             current.started_ms = now.monotonic_ms
             self._observer.rebalance_started(group.group_id)
-        for _, ticket in self._take_held(group, now):
+        for _, ticket in self._take_held(group, changes):
             changes.answer(ticket, rebalance_in_progress())
         _change(group, replace(classic, phase=ClassicPhase.JOINING), changes)
         self._limit_phase(group, now)
@@ -304,7 +325,7 @@ class ClassicRebalancer:
         _store(group, group.group_epoch + 1, protocol, classic, changes)
         current.gathering, current.unsynced = False, set(group.classic_members)
         self._limit_phase(group, now)
-        for member_id, ticket in self._take_held(group, now):
+        for member_id, ticket in self._take_held(group, changes):
             changes.answer(ticket, joined(group, member_id))
 
     # Members
@@ -317,13 +338,14 @@ class ClassicRebalancer:
             changes.answer(held[member_id], rebalance_in_progress())
         held[member_id] = ticket
 
-    def _take_held(self, group: ConsumerGroup, now: Moment) -> Iterable[tuple[str, int]]:
-        """Remove and return the member ids and tickets of the held requests. Their sessions are
-        renewed, because the members could not send heartbeats while they waited."""
+    def _take_held(
+        self, group: ConsumerGroup, changes: GroupResultBuilder
+    ) -> Iterable[tuple[str, int]]:
+        """Remove and return the member ids and tickets of the held requests, to answer them."""
         current = self._rounds[group.group_id]
         held, current.held = current.held, {}
         for member_id in held:
-            self.renew(group, member_id, now)
+            self.suspend_session(group, member_id, changes)
         return held.items()
 
     def _drop(

@@ -8,9 +8,10 @@ stored.
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.records import Partitions, Record
@@ -72,12 +73,12 @@ class GroupResult(ShardResult[T, Record], frozen=True):
     the pushes. ``scope`` is a group id if both depend only on the members of that group."""
 
     pushes: Sequence[MemberPush] = ()
+    # The (group id, member id) of each classic member whose join or sync this result answers.
+    answered_members: Sequence[tuple[str, str]] = ()
 
     def with_reply(self, reply: U) -> "GroupResult[U]":
         """Return the same result with a different reply."""
-        return GroupResult(
-            reply, self.records, self.divisible, self.scope, self.answers, self.pushes
-        )
+        return cast("GroupResult[U]", replace(self, reply=reply))
 
 
 class GroupResultBuilder:
@@ -88,6 +89,7 @@ class GroupResultBuilder:
         self.records: list[Record] = []
         self.pushes: list[MemberPush] = []
         self.answers: list[tuple[int, object]] = []
+        self.answered_members: list[tuple[str, str]] = []
 
     def emit(self, record: Record) -> None:
         """Apply a record and add it to the result."""
@@ -104,4 +106,6 @@ class GroupResultBuilder:
 
     def result(self, reply: T, *, divisible: bool = False, scope: str = "") -> GroupResult[T]:
         """The result with everything collected so far."""
-        return GroupResult(reply, self.records, divisible, scope, self.answers, self.pushes)
+        return GroupResult(
+            reply, self.records, divisible, scope, self.answers, self.pushes, self.answered_members
+        )
