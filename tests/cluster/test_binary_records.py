@@ -275,7 +275,7 @@ def test_previews_and_health_report_rejected_and_passed_records(admin, client, t
         producer.send_many(topic, [AVRO, AVRO, b"text"]).result()
     [(code, text)] = findings(admin).items()
     assert code == "POLICY_PASSES_BINARY"
-    assert text == f"the policy emails {admin.describe_policy('emails').risks[0]}"
+    assert text == f"the policy `emails` {admin.describe_policy('emails').risks[0]}"
     assert "has passed 2 binary records" in text
     for policy, verb in ((rejecting, "reject"), (passing, "store")):
         trial = admin.test_policy(policy)
