@@ -420,7 +420,6 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         assert viewer.legends("overview/Controller").keys() == {"None"}
         assert viewer.legends("overview/Offline partitions") == {}
         assert viewer.states("quorum/Voter state") == {"node 1": "Down"}
-        shutil.rmtree(log)  # the log that the broker created in its place
         log.with_name("away").rename(log)
         cluster.restart("metadata-1")
         wait_until(lambda: prometheus.query("millstream_active_controller") == [1], "a controller")

@@ -210,6 +210,18 @@ def test_a_sync_that_fails_while_opening_keeps_the_directory_offline() -> None:
     assert directory.offline_reason is not None
 
 
+def test_a_new_log_does_not_recreate_a_log_directory_that_has_vanished(tmp_path) -> None:
+    path = tmp_path / "log"
+    directory = LogDirectory(
+        str(path), SystemFiles(), ManualClock(), DirectoryConfig("cluster", 1), random=Random(1)
+    )
+    directory.open()
+    path.rename(tmp_path / "away")
+    with pytest.raises(DirectoryOfflineError, match="the log directory is missing"):
+        directory.create_log(TOPIC_ID, 0, SMALL)
+    assert not path.exists()
+
+
 def test_new_logs_cost_no_sync_and_their_epochs_one_for_all() -> None:
     appender = Appender()
     logs = [appender.directory.create_log(TOPIC_ID, number, SMALL) for number in range(20)]
