@@ -121,6 +121,9 @@ def test_an_erasure_replaces_the_archived_files_of_a_deleted_topic(shared):
 @pytest.mark.full
 def test_another_broker_drives_the_rounds_and_reports_a_leaderless_partition(shared):
     cluster, backup = shared
+    # The problem names only one partition, and an earlier test may still be restoring another.
+    if earlier := [one.name for one in backup.admin.list_topics() if not one.internal]:
+        backup.admin.delete_topics(earlier)
     with closing(Topic(cluster, 3)) as topic, closing(Topic(cluster, 1)) as lonely:
         lonely.move_to(cluster.node("broker-1").node_id)
         with Producer.from_config(backup.client) as producer:

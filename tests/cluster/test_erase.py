@@ -263,7 +263,9 @@ def test_deleted_records_that_only_a_separate_backup_has_do_not_come_back(tmp_pa
         assert len(consumed(cluster, "other")) == len(consumed(cluster, "app")) == 30
         wait_until(lambda: "copy" not in run(cluster, "restore", "status"), pause_s=0.2)
         for selected, other in (("copy", "logs.trimmed"), ("logs.trimmed", "copy")):
-            assert f"{other} is not selected" in run(cluster, "erase", selected, "bob", "--dry-run")
+            assert f"`{other}` is not selected" in run(
+                cluster, "erase", selected, "bob", "--dry-run"
+            )
 
 
 def test_text_in_keys_headers_and_binary_values_is_erased(node, folder, run):

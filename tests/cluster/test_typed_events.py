@@ -717,7 +717,7 @@ def test_a_renamed_field_warns_in_searches_and_rules_and_stops_an_erasure(
     wait_until(lambda: "(mail=ann OR email=ann)" in status(), "a rule's warning", pause_s=0.2)
     covering = "(email=ann OR mail=ann)"
     assert covering in run("search", "users", "email=ann", "--count")
-    assert "Name email and mail" in run("search", "users", "--count-by", "email")
+    assert "Name `email` and `mail`" in run("search", "users", "--count-by", "email")
     assert covering in run("alert", "create", "anns", "users", "email=ann", "--above", "5")
     assert covering in run("alert", "test", "anns")
     assert covering in run(
@@ -786,7 +786,7 @@ def test_every_entrance_warns_of_a_version_that_no_subject_of_the_topic_lists(
         "log query": logql('LINES | email="ann"'),
         "metric query": logql("sum by (email) (count_over_time(LINES [1h]))"),
     }
-    cause = f"versions of {topic} have the field email under the name mail"
+    cause = f"versions of `{topic}` have the field `email` under the name `mail`"
     assert [name for name, text in outputs.items() if cause not in text] == []
     wait_until(lambda: cause in run("alert", "describe", topic), "a rule's warning", pause_s=0.2)
     assert "nothing was erased, because" in run("erase", topic, "email=ann", "--yes", fails=True)

@@ -308,7 +308,7 @@ def test_the_whole_request_lasts_as_long_as_its_access_line_says(page, producer)
     expand(page, "GET /slow")
     expect(definition(page, "request_time")).to_have_text("1.693")
     dialog = open_dialog(page, "Whole request")
-    expect(dialog).to_contain_text("2 lines from 1 service within 1.7 s")
+    expect(dialog).to_contain_text("2 lines from 1 topic within 1.69 s")
     expect(dialog.locator(".notice")).to_have_text(starting("This id is short"))
     expect(steps(dialog).locator(".text")).to_have_text(starting("waited", "GET /slow"))
 

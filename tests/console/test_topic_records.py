@@ -249,8 +249,9 @@ def test_every_kind_of_panel_shows_decoded_records(page, admin):
     visit(page, "dashboards/Shop")
     revenue = panel(page, "Revenue")
     expect(revenue.locator("b")).to_have_text("12,345,678,901,234,567,890.1")
-    revenue.locator("summary", has_text="1 record could not be decoded").click()
-    expect(revenue.get_by_text("orders:0@1")).to_be_visible()
+    expect(button(revenue, "See the warning")).to_be_visible()
+    page.locator("summary", has_text="1 record could not be decoded").click()
+    expect(page.get_by_text("orders:0@1")).to_be_visible()
     expect(panel(page, "Graph")).to_contain_text(f"peak {LARGE_ID:,}")
     expect(panel(page, "Table").locator("td b")).to_have_text(
         ["24,691,357,802,469,135,780.21", "2.75"]

@@ -82,7 +82,9 @@ def test_the_entry_point_loads_no_client_and_can_be_disabled(tmp_path, disabled,
     (metadata / "METADATA").write_text("Name: millstream\nVersion: 0\n")
     target = project["entry-points"][group]["millstream"]
     (metadata / "entry_points.txt").write_text(f"[{group}]\nmillstream = {target}\n")
-    output = output_of(START, tmp_path, OTEL_PYTHON_DISABLED_INSTRUMENTATIONS=disabled)
+    # opentelemetry-distro would start the threads of its exporters.
+    exporters = {f"OTEL_{signal}_EXPORTER": "none" for signal in ("TRACES", "METRICS", "LOGS")}
+    output = output_of(START, tmp_path, OTEL_PYTHON_DISABLED_INSTRUMENTATIONS=disabled, **exporters)
     assert output == str({is_wrapped})
 
 

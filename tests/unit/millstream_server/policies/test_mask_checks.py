@@ -171,7 +171,7 @@ def test_cluster_apply_checks_its_masks_against_its_own_parsers(address, topic, 
 
 def test_cluster_apply_says_that_it_has_no_lines_for_its_parser(apply):
     assert "not checked against it" in apply(TILLS, "--dry-run")
-    assert "not checked against these parsers: declared" in apply(TILLS)
+    assert "not checked against these parsers: `declared`" in apply(TILLS)
 
 
 def test_a_dry_run_checks_its_masks_against_its_own_parsers(address, topic, apply):

@@ -37,7 +37,10 @@ def golden_records():
 @pytest.mark.slow
 def test_the_results_for_one_table_change_only_with_the_version_of_the_parser():
     fields, cells, fine_time = modules_with(
-        recorded_table(b""), "logs.fields.line_field", "logs.fields.cells", "logs.fields.fine_time"
+        recorded_table(b""),
+        "logs.fields.own_values.line_field",
+        "logs.fields.own_values.cells",
+        "logs.fields.times.fine_time",
     )
     field_named = cache(fields.LineField)
     results = []

@@ -53,8 +53,8 @@ RULES = {
     ),
     "@pattern": (
         [
-            "logs.fields.exceptions",
-            "logs.fields.frame_folders",
+            "logs.fields.stack_traces.exceptions",
+            "logs.fields.stack_traces.frame_folders",
             "logs.formats.stack_traces",
             "logs.patterns.details",
             "logs.patterns.generalizing",

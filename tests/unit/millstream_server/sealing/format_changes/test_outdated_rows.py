@@ -33,7 +33,10 @@ BROAD_EDITS = ("reorder aliases", "add an alias that a format implies")
 def results_with(table, lines):
     """Return what the line parser with a table derives from each line."""
     fields, cells, streams = modules_with(
-        table, "logs.fields.line_field", "logs.fields.cells", "logs.fields.streams"
+        table,
+        "logs.fields.own_values.line_field",
+        "logs.fields.own_values.cells",
+        "logs.fields.loki.streams",
     )
     wanted = list(map(fields.LineField, (*FIELDS, "caller", "client")))
     results = []

@@ -266,7 +266,7 @@ def test_older_lines_are_previewed_if_the_last_day_has_none(run, address, topic)
 def test_alter_changes_only_the_given_options_and_asks_like_create(run, admin):
     run("create p @logs --where level=error --mask email,jwt --field ssn --regex 'a{1,2}' --hash")
     before = admin.describe_policy("p").policy
-    assert "no longer mask: email, regex a{1,2}." in run("alter p --mask jwt --regex ''")
+    assert "no longer mask: `email`, `regex a{1,2}`." in run("alter p --mask jwt --regex ''")
     assert admin.describe_policy("p").policy == replace(before, mask="jwt", mask_regexes=())
     run("alter p --no-hash")
     assert not admin.describe_policy("p").policy.hash
@@ -505,7 +505,7 @@ def test_a_mask_that_breaks_a_parser_gets_one_warning_and_no_question(run, admin
 def test_unmasked_values_are_reported_although_no_line_can_be_searched(run, admin, monkeypatch):
     admin.create_policy(Policy("p", "@logs", mask="email"))
     fail_searches(monkeypatch)
-    assert "no longer mask: email." in run("alter p --mask jwt")
+    assert "no longer mask: `email`." in run("alter p --mask jwt")
 
 
 def test_dropped_errors_are_reported_without_a_failing_exit_code(run, admin, address, topic):
