@@ -1,6 +1,7 @@
 """Checks every replica of a restore, not only those that lead (invariant 53, restores)."""
 
 from millstream_metadata.image import OFFSETS_TOPIC, Image
+from millstream_server.cluster.topic_policies import is_compacted
 from millstream_server.storage.model.log_key import LogKey
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World
@@ -25,7 +26,11 @@ class RestoreChecks:
             source = image.backups.source(*key)
             if source is None:
                 continue
-            name = image.topics[key.topic_id].name
+            topic, state = image.topics[key.topic_id], image.partition(*key)
+            # Such a replica may have replaced its seeded log because it was stale.
+            if is_compacted(topic) and machine.node_id not in (*state.isr, *state.elr):
+                continue
+            name = topic.name
             # The log of the groups' offsets is rebuilt, so it has other offsets than its source.
             if name != OFFSETS_TOPIC and log.end_offset < source.end_offset:
                 text = f"{name}-{key.partition} ends at {log.end_offset} of {source.end_offset}"
