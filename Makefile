@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 # The Python that creates the environment. The default is the first of PYTHONS that is new enough.
 PYTHON ?=
-PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3
+PYTHONS := $(PYTHON) python3.14 python3
 VENV ?= .venv
 BIN := $(abspath $(VENV))/bin
 # `make demo` and `make dist` use this environment, which has only the server and the command line.
@@ -16,9 +16,9 @@ unexport PYTHONDONTWRITEBYTECODE
 # Creates the environment $(1) if necessary, and installs Millstream into it with the extras $(2).
 define install
 @test -x $(1)/bin/pip || { for one in $(PYTHONS); do \
-    $$one -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null \
+    $$one -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null \
       && exec $$one -m venv $(1); \
-  done; echo "Millstream needs Python 3.11 or newer: name one with PYTHON=" >&2; exit 1; }
+  done; echo "Millstream needs Python 3.14 or newer: name one with PYTHON=" >&2; exit 1; }
 @set -o pipefail; $(1)/bin/python -m pip install --disable-pip-version-check --editable '.[$(2)]' \
   | while read -r step name _; do case $$step in \
       Collecting) echo "  $${name%%[!A-Za-z0-9_.-]*}";; \

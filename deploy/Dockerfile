@@ -1,5 +1,5 @@
 # One image for every role. Build from the repository's root: docker build -f deploy/Dockerfile -t millstream:0.7.0.dev0 .
-FROM python:3.11-slim-bookworm AS build
+FROM python:3.14-slim-trixie AS build
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
 COPY tools/release/build_hook.py tools/release/
@@ -9,7 +9,7 @@ COPY services services
 COPY metadata_raft metadata_raft
 RUN python -m venv /opt/millstream && /opt/millstream/bin/pip install --no-cache-dir '.[server,cli]'
 
-FROM python:3.11-slim-bookworm
+FROM python:3.14-slim-trixie
 COPY --from=build /opt/millstream /opt/millstream
 # A new Docker volume gets the owner of the folder at which it is mounted.
 RUN useradd --uid 10001 --no-create-home millstream && install -d -o millstream /var/lib/millstream /archive

@@ -5,9 +5,9 @@ The search does not rely on manifests or on the names of segments, so it also co
 
 import os
 import re
-import sys
 import zlib
 from collections.abc import Iterator
+from compression import zstd
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
@@ -19,11 +19,6 @@ from millstream.record import iterate_frames, parse_header
 from millstream_server.node.files import ballast
 from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.sealed.placeholders import is_placeholder
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 _ZSTD, _GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b\x08"
 _UNREADABLE = OSError, ValueError, OverflowError, pa.ArrowException

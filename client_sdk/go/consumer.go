@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"millstream.dev/sdk/go/internal/batch"
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
@@ -62,7 +60,7 @@ func (p position) lastEpoch() *uint32 {
 	if p.epoch < 0 {
 		return nil
 	}
-	return proto.Uint32(uint32(p.epoch))
+	return new(uint32(p.epoch))
 }
 
 // cursor is the state of a partition that the consumer has.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
@@ -46,7 +44,7 @@ func (c *consumer) fetch(v *view, clock *alarm) {
 			Token:       p.token,
 			Offset:      uint64(p.position.offset),
 			LastEpoch:   p.position.lastEpoch(),
-			LeaderEpoch: proto.Uint32(to.epoch),
+			LeaderEpoch: new(to.epoch),
 		})
 	}
 	for s, positions := range added {

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
@@ -28,7 +26,7 @@ func expectBatch(t *testing.T, call produceCall, id uint64, laterEpochs, sequenc
 			Error: pb.ErrorReason(pb.ErrorReason_value["ERROR_REASON_"+reason]), Indeterminate: reason == "TIMED_OUT",
 		}
 		if reason == "" {
-			result.BaseOffset = proto.Uint64(uint64(sequence))
+			result.BaseOffset = new(uint64(sequence))
 		}
 		call.Send(&pb.ProduceResponse{Results: []*pb.ProduceResult{result}})
 	}

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"millstream.dev/sdk/go/internal/batch"
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
@@ -173,7 +171,7 @@ func (p *producer) put(r *route, b *pendingBatch) {
 		}
 		r.stream.send(r.request) // the stream takes it only when this step gives up the lock
 	}
-	head := &pb.ProducePartition{TopicId: []byte(q.topicID), Partition: uint32(q.Partition), LeaderEpoch: proto.Uint32(q.leader.epoch)}
+	head := &pb.ProducePartition{TopicId: []byte(q.topicID), Partition: uint32(q.Partition), LeaderEpoch: new(q.leader.epoch)}
 	r.request.partitions = append(r.request.partitions, producePartition{head, b.number, b.records})
 	r.request.bytes += b.bytes
 	r.bytes += b.bytes

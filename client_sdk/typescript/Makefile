@@ -1,4 +1,4 @@
-# The TypeScript SDK. Needs Node 20 or newer; `generate` and `check` need buf too.
+# The TypeScript SDK. Needs Node 26 or newer; `generate` and `check` need buf too.
 BIN := node_modules/.bin
 INSTALLED := node_modules/.installed
 # With the folders, so that a removed file counts as a change.

@@ -5,7 +5,7 @@ import zlib
 from collections import ChainMap
 from collections.abc import Iterable, Mapping
 from functools import cached_property
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct, field
 
@@ -23,8 +23,6 @@ from millstream_protocol.v1.schema_record_pb2 import (
 _TOPIC_SUBJECT = re.compile(r"(?P<topic>[\w.-]+)-[A-Za-z_][\w.]*", re.ASCII)
 # Small messages stay in the processor's caches, and let other threads run between them.
 _ENCODED_AT_ONCE = 64
-
-_Message = TypeVar("_Message", SchemaRecord, SchemaSettings, SubjectRecord)
 
 
 def topic_of(subject: str) -> str:
@@ -144,7 +142,7 @@ def _exists(subject: SubjectRecord) -> bool:
     return bool(subject.versions or subject.settings.ByteSize())
 
 
-def _detached(message: _Message) -> _Message:
+def _detached[Message: (SchemaRecord, SchemaSettings, SubjectRecord)](message: Message) -> Message:
     """Return a copy, because a part of a message keeps all of it in memory. Each schema would
     otherwise keep the list of versions that its subject had when it was registered."""
     copy = type(message)()

@@ -1,4 +1,4 @@
-# The web console. Needs Node 20.19 or newer.
+# The web console. Needs Node 26 or newer.
 BIN := node_modules/.bin
 INSTALLED := node_modules/.installed
 BUILT := ../millstream_server/runtime/web/console_files

@@ -16,6 +16,8 @@ export default defineConfig({
     modulePreload: { polyfill: false },
     license: { fileName: "console/licenses.txt" },
     cssCodeSplit: false,
+    // In kB. Every page needs the libraries, so loading parts of them later would not help.
+    chunkSizeWarningLimit: 600,
     // The built files are committed. Fixed names, and a separate file for the libraries, keep the
     // changes small.
     rolldownOptions: {

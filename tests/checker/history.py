@@ -7,12 +7,11 @@ place in real-time order.
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TypeAlias
 
-Key: TypeAlias = Hashable
-Value: TypeAlias = Hashable
+type Key = Hashable
+type Value = Hashable
 #: (offset, value) of one record.
-Read: TypeAlias = tuple[int, Value]
+type Read = tuple[int, Value]
 
 
 class Outcome(Enum):

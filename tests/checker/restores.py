@@ -3,13 +3,12 @@
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from tests.checker.history import History, Key, Outcome, Value
 from tests.checker.schemas import SeenVersion
 
 #: The committed values by partition and offset.
-Records: TypeAlias = Mapping[Key, Mapping[int, Value]]
+type Records = Mapping[Key, Mapping[int, Value]]
 
 
 @dataclass(frozen=True)

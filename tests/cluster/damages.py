@@ -120,7 +120,7 @@ def is_sound(folder: Path) -> bool:
                 if next_offset not in (None, base_offset):
                     return False
                 next_offset = end_offset
-    except (CorruptSegmentError, FileNotFoundError):
+    except CorruptSegmentError, FileNotFoundError:
         return False
     return bool(paths)
 

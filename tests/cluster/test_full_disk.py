@@ -151,7 +151,7 @@ def is_stored(folder: Path, text: bytes) -> bool:
                 content = path.read_bytes()
             if text in content:
                 return True
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return True
     return False
 

@@ -168,8 +168,8 @@ async def test_the_asyncio_clients_send_and_receive_objects(client, reading, ord
     async with AsyncConsumer(orders, **reading) as consumer:
         assert values([await consumer.getone()]) == ORDERS[:1]
         assert values(await consumer.consume(7, WAIT_S)) == ORDERS[1:] + ORDERS
-        async for record in consumer:
-            assert record.value == Order(9)
+        async for received in consumer:
+            assert received.value == Order(9)
             break
 
 

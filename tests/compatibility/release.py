@@ -56,8 +56,6 @@ def unpack(name: str, folder: Path) -> None:
     folder.mkdir(parents=True)
     for path in (RELEASED / name).glob("*.t[gx]z"):  # Older snapshots use gzip.
         with tarfile.open(path) as packed:
-            if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
-                packed.extraction_filter = tarfile.data_filter
             packed.extractall(folder)
             (folder / packed.getnames()[0]).rename(folder / path.stem)
     # Otherwise, the snapshot's age would be a downtime, and results would depend on the date.

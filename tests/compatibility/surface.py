@@ -79,7 +79,7 @@ def _public_bases(public: type) -> list[str]:
 def _parameters(member: Callable[..., Any]) -> list[list[Any]]:
     try:
         parameters = inspect.signature(member).parameters.values()
-    except (TypeError, ValueError):  # written in C
+    except TypeError, ValueError:  # written in C
         return []
     return [[one.name, one.kind.name, one.default is not one.empty] for one in parameters]
 

@@ -186,7 +186,7 @@ async def timeout_on_sleeping_server(channel: grpc.aio.Channel) -> None:
     try:
         await call.write(_ask(27_182, 31_415))
         await call.read()
-    except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+    except grpc.aio.AioRpcError, asyncio.InvalidStateError:
         pass
     assert await call.code() is S.DEADLINE_EXCEEDED
 

@@ -97,7 +97,7 @@ def _result(template):
     line = TemplateInput(LabelMap(LABELS), "", 1_700_000_047_120_034_000)
     try:
         return render(parse_template(template), line, Budget())
-    except (ValueError, TemplateError):
+    except ValueError, TemplateError:
         return None
 
 

@@ -1,16 +1,13 @@
 """Reads sealed records without a broker or a worker process."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_reader import accept_fill
 from millstream_server.storage.log.sealed_reads import UnfilledError
 
-T = TypeVar("T")
 
-
-def filled(log: Log, read: Callable[..., T], *arguments: object, **keywords: object) -> T:
+def filled[T](log: Log, read: Callable[..., T], *arguments: object, **keywords: object) -> T:
     """Call a method such as ``log.read``, and run the jobs that it needs as a broker would."""
     while True:
         try:

@@ -18,7 +18,7 @@ def ports_in_a_row(count: int) -> Iterator[int]:
                     with socket.socket() as probe:  # also fails if another test has reserved it
                         probe.bind(("127.0.0.1", port))
                     ports.take(port)
-            except (OSError, OverflowError):
+            except OSError, OverflowError:
                 continue
             yield first
             return

@@ -62,7 +62,7 @@ class RawClient:
         while True:
             try:
                 found.append(await self.next_frame())
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 return found
 
     async def goaway(self) -> tuple[int, str]:

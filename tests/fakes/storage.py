@@ -6,7 +6,7 @@ from random import Random
 from typing import Any
 
 from millstream.record import build_batch, encode_records, iterate_frames, parse_header
-from millstream_server.runtime.system.interfaces import Files, T
+from millstream_server.runtime.system.interfaces import Files
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
@@ -39,7 +39,7 @@ class ManualExecutor:
             del self.deferred[job]
             job()
 
-    def submit(
+    def submit[T](
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
         """See ``Executor``."""

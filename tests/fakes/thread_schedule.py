@@ -47,7 +47,6 @@ class ThreadSchedule:
 
     def _work(self, name: str, job: Callable[[], None]) -> None:
         self._turns[name].acquire()
-        sys._getframe().f_trace_opcodes = True  # Python 3.12 only looks here
         sys.settrace(self._trace)
         try:
             job()

@@ -14,7 +14,7 @@ from tests.security.sign_on import CLIENT_SECRET
 from tests.waiting import wait_until
 
 _VERSION = "26.7.3"
-_UNPACK = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:unpack"
+_UNPACK = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack"
 _PASSWORD = secrets.token_hex()
 _START_S = 480
 _REQUEST_S = 120

@@ -2,9 +2,8 @@
 
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import TypeAlias
 
-Value: TypeAlias = Hashable
+type Value = Hashable
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +30,7 @@ class CompareAndSet:
     succeeded: bool = True
 
 
-Action: TypeAlias = Write | Read | CompareAndSet
+type Action = Write | Read | CompareAndSet
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ JARS = (
     "software.amazon.awssdk:bundle:2.35.4",
     "software.amazon.s3.analyticsaccelerator:analyticsaccelerator-s3:1.3.1",
 )
-COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy"
+COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy"
 
 
 @pytest.fixture(scope="module")

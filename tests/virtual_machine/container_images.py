@@ -1,6 +1,6 @@
 """Builds container images without Docker, and saves them in the format of ``docker save``.
 
-A minimal Debian 12 with its own Python 3.11 replaces the Dockerfile's base image.
+A minimal Debian 12 with the Python of the tests replaces the Dockerfile's base image.
 """
 
 import hashlib
@@ -15,7 +15,7 @@ from tests.cluster.kubelet.image import read_image
 from tests.virtual_machine.root_folder import RootFolder, run
 
 PAUSE_IMAGE = "pause:test"
-_BASE_IMAGE = "python:3.11-slim-bookworm"
+_BASE_IMAGE = "python:3.14-slim-trixie"
 # The instructions that change no files.
 _DESCRIPTIONS = ("ENV", "USER", "VOLUME", "EXPOSE", "ENTRYPOINT", "CMD")
 
@@ -29,7 +29,8 @@ class ImageArchive:
         self._content.mkdir(parents=True)
         self._manifest: list[dict[str, Any]] = []
         self._base = minimal_debian.copy(folder / "base")
-        self._base.run("ln -s python3 /usr/bin/python; apt-get clean; rm -r /var/lib/apt/lists")
+        self._base.run("ln -s python3.14 /usr/local/bin/python")
+        self._base.run("apt-get clean; rm -r /var/lib/apt/lists")
         self._base_layer = self._add_layer(self._base, sorted(_change_times(self._base)))
         self._add_image(PAUSE_IMAGE, [self._base_layer], {"Entrypoint": ["/bin/sleep", "infinity"]})
 

@@ -44,7 +44,7 @@ class RootFolder:
     @classmethod
     def install(cls, path: Path) -> "RootFolder":
         """Install a minimal system that has Python."""
-        run(ROOT / "tests/install_debian", path, "python3", "python3-venv")
+        run(ROOT / "tests/install_debian", path, "ca-certificates")
         return cls(path)
 
     def __truediv__(self, name: str) -> Path:

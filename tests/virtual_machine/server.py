@@ -34,10 +34,10 @@ def maintenance(task: str) -> list[str]:
     return [code for code in re.findall("`(.*?)`", row) if " " in code]
 
 
-def install(root: RootFolder, commit: str) -> None:
+def install(root: RootFolder, commit: str, python: str = "python3.14") -> None:
     """Install Millstream from a clone at that commit."""
     clone(commit, root / CLONE)
-    root.run("".join(_INSTALL), CLONE)
+    root.run("".join(_INSTALL).replace("python3.14", python), CLONE)
     root.write("/etc/hosts", f"127.0.0.1 localhost guest\n{ADDRESS} {HOST}\n")
     (root / LOG_FILE).parent.mkdir()
 

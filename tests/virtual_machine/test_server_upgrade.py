@@ -6,10 +6,12 @@ from pathlib import Path
 from tests.repository import ROOT
 from tests.virtual_machine.guest import CPU_FOR_LAST_RELEASE
 from tests.virtual_machine.root_folder import LAST_RELEASE, RootFolder, clone
-from tests.virtual_machine.server import PYTHON, install, maintenance, running_server
+from tests.virtual_machine.server import install, maintenance, running_server
 
 NEW_CLONE = "/srv/new"
 WHEELS = "/srv/wheels"
+# The step of docs/operating/upgrading.md for an installation under an older Python.
+UNINSTALL = "PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx uninstall millstream"
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 
 
@@ -17,18 +19,18 @@ def test_an_upgrade_keeps_the_records_the_logins_and_the_backup(
     bootable_debian: RootFolder, tmp_path: Path
 ) -> None:
     root = bootable_debian.copy(tmp_path / "root")
-    install(root, LAST_RELEASE)
+    install(root, LAST_RELEASE, "/usr/bin/python3")
     clone("HEAD", root / NEW_CLONE)
     # The guest has no package index.
     needed = f"'.[server,cli]' pip setuptools wheel '{PROJECT['build-system']['requires'][0]}'"
-    root.run(f"{PYTHON} -m pip download --dest {WHEELS} {needed}", NEW_CLONE)
+    root.run(f"python3.14 -m pip download --dest {WHEELS} {needed}", NEW_CLONE)
 
     with running_server(root, tmp_path, CPU_FOR_LAST_RELEASE) as server:
         version = PROJECT["project"]["version"]
         assert version not in server.run("millstream cluster describe")
         with server.writing("upgrade") as acknowledged:
             offline = f"export PIP_NO_INDEX=1 PIP_FIND_LINKS={WHEELS}"
-            server.run("\n".join([f"cd {NEW_CLONE}", offline, *maintenance("upgrade")]))
+            server.run("\n".join([f"cd {NEW_CLONE}", offline, UNINSTALL, *maintenance("upgrade")]))
         server.wait_until_healthy()
 
         assert version in server.run("millstream cluster describe")

@@ -117,5 +117,5 @@ class GroupMembers:
     def _owned(self, name: str) -> int:
         try:
             return int(self._status[name].read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return 0

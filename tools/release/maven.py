@@ -28,7 +28,7 @@ _PROJECT = """<project>
   <artifactId>example</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
   </properties>
   <dependencies>
     <dependency>
@@ -39,7 +39,7 @@ _PROJECT = """<project>
   </dependencies>
 </project>
 """
-_COMPILE = "org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile"
+_COMPILE = "org.apache.maven.plugins:maven-compiler-plugin:3.16.0:compile"
 
 
 def build(workspace: Workspace) -> None:

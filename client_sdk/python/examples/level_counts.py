@@ -30,7 +30,7 @@ def load_windows() -> dict[bytes, Any]:
 def level_of(line: bytes) -> str:
     try:
         return str(json.loads(line)["level"])
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return "UNKNOWN"
 
 

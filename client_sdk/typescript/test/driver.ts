@@ -81,7 +81,7 @@ async function poll(options: PollOptions) {
 async function read(count: number, signal: AbortSignal): Promise<object> {
   const polls = [];
   try {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       const polled = await poll({ signal });
       polls.push(polled);
       left -= polled.records.length;

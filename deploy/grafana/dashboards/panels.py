@@ -1,7 +1,6 @@
 """Builds tiles, graphs and timelines. Queries are given as a mapping from legend to expression."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from grafana_foundation_sdk.builders import (
     common,
@@ -21,7 +20,6 @@ from dashboards import links, style
 DATASOURCE = model.DataSourceRef(type_val="prometheus", uid="$datasource")
 
 Panel = stat.Panel | timeseries.Panel | statetimeline.Panel | table.Panel | logs.Panel
-_Panel = TypeVar("_Panel", stat.Panel, timeseries.Panel, statetimeline.Panel, table.Panel)
 
 
 def query(index: int, expression: str) -> prometheus.Dataquery:
@@ -32,7 +30,9 @@ def ref_id(index: int) -> str:
     return chr(ord("A") + index)
 
 
-def titled(panel: _Panel, title: str, description: str) -> _Panel:
+def titled[AnyPanel: (stat.Panel, timeseries.Panel, statetimeline.Panel, table.Panel)](
+    panel: AnyPanel, title: str, description: str
+) -> AnyPanel:
     return panel.title(title).description(description).datasource(DATASOURCE)
 
 

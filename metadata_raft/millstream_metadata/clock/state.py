@@ -34,7 +34,7 @@ class ClockState(Struct, frozen=True):
 
     def record(self) -> pb.ClockRecord:
         """Return the stored form."""
-        return pb.ClockRecord(**(asdict(self) | {"jumps": jump_records(self.jumps)}))
+        return pb.ClockRecord(**{**asdict(self), "jumps": jump_records(self.jumps)})
 
     @classmethod
     def of(cls, record: pb.ClockRecord) -> "ClockState":

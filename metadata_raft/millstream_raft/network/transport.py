@@ -197,7 +197,7 @@ class Link:
             try:
                 stub = raft_pb2_grpc.RaftServiceStub(channel)
                 await self._run_stream(stub, was_reached=await self._reach(channel))
-            except (grpc.RpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
+            except grpc.RpcError, grpc.aio.UsageError, asyncio.InvalidStateError:
                 pass  # the other voter is stopping or restarting
             except TimeoutError:
                 self._log_outage("no response")
@@ -237,7 +237,7 @@ class Link:
             try:
                 await call.write(wire.SendMessagesRequest(hello=self._hello()))
                 greeting = await call.initial_metadata()
-            except (grpc.RpcError, asyncio.InvalidStateError):
+            except grpc.RpcError, asyncio.InvalidStateError:
                 greeting = None
             if greeting is not None and _ACCEPTED in tuple(greeting):
                 return True

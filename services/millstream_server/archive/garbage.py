@@ -9,11 +9,8 @@ in epoch 2. One for head 8 in epoch 3 may be an upload in progress.
 """
 
 from collections.abc import Hashable, Iterable, Set
-from typing import Generic, TypeVar
 
 from millstream_server.archive.manifests.names import BACKUP, ObjectStem
-
-K = TypeVar("K", bound=Hashable)
 
 
 def is_abandoned(name: str, referenced: Set[str], sequence: int, leader_epoch: int) -> bool:
@@ -36,7 +33,7 @@ def deletable(garbage: Iterable[str], pinned: Set[str]) -> list[str]:
     return [name for name in garbage if name not in pinned]
 
 
-class GracePeriods(Generic[K]):
+class GracePeriods[K: Hashable]:
     """Counts from when this process first saw each piece of garbage. Times are monotonic, so a
     wrong clock cannot shorten a grace period, and a restart begins it again."""
 

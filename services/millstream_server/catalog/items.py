@@ -12,16 +12,13 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from enum import StrEnum
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from millstream_metadata.metadata_version import ALERTS_VERSION, REVISIONS_VERSION, check_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.catalog.names import invalid, printable_name
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.runtime.rpc.callers import Caller
-
-Wanted = TypeVar("Wanted")
-Stored = TypeVar("Stored")
 
 
 class Action(StrEnum):
@@ -36,7 +33,7 @@ class Action(StrEnum):
         return [name for name, action in actions.items() if action is self]
 
 
-class Items(ABC, Generic[Wanted, Stored]):
+class Items[Wanted, Stored](ABC):
     """The items of one kind in one transaction. The methods raise ServiceError."""
 
     noun: ClassVar[str]
@@ -123,7 +120,7 @@ class Items(ABC, Generic[Wanted, Stored]):
     def _put(self, wanted: Wanted, old: Stored | None) -> bool:
         """Add the item to the transaction's change, or return False if it already is as wanted."""
 
-    def _check_wanted(self, wanted: Wanted) -> None:
+    def _check_wanted(self, wanted: Wanted) -> None:  # noqa: B027 - optional
         """Reject a definition, before any error can reveal that its name is in use."""
 
     def _blocks_creation(self, old: Stored) -> bool:

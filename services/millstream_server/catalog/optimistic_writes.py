@@ -7,7 +7,6 @@ faster, and the broker plans it again.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import FIRST_VERSION, check_allowed
@@ -23,8 +22,6 @@ ATTEMPTS_MAX = 1000
 _RAISE_S = 3.0
 # An election takes about a second. After a longer outage, the client should try another broker.
 _BARRIER_MS = 5_000
-
-_Response = TypeVar("_Response")
 
 
 def keeps_changing() -> ServiceError:
@@ -52,11 +49,11 @@ class OptimisticWrites:
         self._metadata_version = metadata_version
         self._writing = asyncio.Lock()
 
-    async def write(
+    async def write[Response](
         self,
-        plan: Callable[[Image], Awaitable[tuple[ExecuteRequest | None, _Response]]],
+        plan: Callable[[Image], Awaitable[tuple[ExecuteRequest | None, Response]]],
         caller: Caller,
-    ) -> _Response:
+    ) -> Response:
         """Commit the write that ``plan`` returns for a current image, if there is one, and return
         the response of the last plan. Raises ServiceError."""
         async with self._writing:

@@ -1,7 +1,6 @@
 """Reads and changes the catalog for the servicers of one broker."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from msgspec import Struct, field
 
@@ -16,8 +15,6 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.security.authorization.authorizer import Authorizer
-
-_Response = TypeVar("_Response")
 
 
 class CatalogTransaction(Struct, frozen=True):
@@ -57,17 +54,17 @@ class CatalogStore:
         await self.authorizer.images.catch_up()
         return await self._plane.wait_for_version(1)
 
-    async def change(
+    async def change[Response](
         self,
-        plan: Callable[[CatalogTransaction], Awaitable[_Response]],
+        plan: Callable[[CatalogTransaction], Awaitable[Response]],
         caller: Caller,
         *,
         validate_only: bool = False,
-    ) -> _Response:
+    ) -> Response:
         """Commit the change that ``plan`` fills in, and return its result. If another broker has
         changed the catalog meanwhile, ``plan`` is called again. Raises ServiceError."""
 
-        async def prepare(image: Image) -> tuple[ExecuteRequest | None, _Response]:
+        async def prepare(image: Image) -> tuple[ExecuteRequest | None, Response]:
             transaction = self.begin(caller, image)
             response = await plan(transaction)
             change = transaction.change

@@ -3,22 +3,20 @@
 import asyncio
 from abc import abstractmethod
 from collections.abc import Sequence
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 from millstream.v1.parser_service_pb2 import Parser
 from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.metadata_version import check_allowed
 from millstream_protocol.errors import ServiceError
-from millstream_server.catalog.items import Items, Stored
+from millstream_server.catalog.items import Items
 from millstream_server.catalog.names import check_names, invalid
 from millstream_server.catalog.store import CatalogTransaction
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.runtime.rpc.audit import listed
 
-Definition = TypeVar("Definition", bound=Parser | Policy)
 
-
-class TopicItems(Items[Stored, Stored], Generic[Definition, Stored]):
+class TopicItems[Definition: Parser | Policy, Stored](Items[Stored, Stored]):
     """``method`` names the call in the audit log, and ``topic`` limits it to one topic."""
 
     items_max: ClassVar[int]

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
 
 from millstream_metadata.image import OFFSETS_TOPIC, Image, NodeState, ShardLease
 from millstream_protocol.errors import Reason, ServiceError
@@ -12,7 +11,6 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 # The longest string of Kafka's protocol.
 _GROUP_ID_BYTES_MAX = 32_767
 
-T = TypeVar("T")
 _POLL_S = 0.02
 
 
@@ -70,7 +68,7 @@ def owner_of(image: Image, lease: ShardLease) -> NodeState:
     return owner
 
 
-async def retry_while(attempt: Callable[[], Awaitable[T]], wait_s: Mapping[Reason, float]) -> T:
+async def retry_while[T](attempt: Callable[[], Awaitable[T]], wait_s: Mapping[Reason, float]) -> T:
     """Repeat a request to a coordinator that is being elected or is loading its groups. ``wait_s``
     has the reasons to retry, each with the seconds after which its error is raised."""
     now_s = asyncio.get_running_loop().time

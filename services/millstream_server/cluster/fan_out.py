@@ -2,12 +2,10 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from millstream_metadata.image import NodeState
 from millstream_protocol.errors import Reason, ServiceError
-
-T = TypeVar("T")
 
 #: How long a node may take to respond.
 TIMEOUT_S = 1.0
@@ -18,7 +16,7 @@ NO_RESPONSE = "did not respond"
 _SHARED_S = 1.0
 
 
-async def ask_each(
+async def ask_each[T](
     nodes: Iterable[NodeState], ask: Callable[[NodeState], Awaitable[T]]
 ) -> tuple[dict[int, T], dict[int, str]]:
     """Ask nodes concurrently, except fenced ones. Returns the responses and the failures by node
@@ -48,7 +46,7 @@ def failure_of(error: ServiceError) -> str:
     return f"{NO_RESPONSE}: {error.message}"
 
 
-class SharedResult(Generic[T]):
+class SharedResult[T]:
     """Runs one collection for all callers that arrive while it runs, or within a second of its
     start."""
 

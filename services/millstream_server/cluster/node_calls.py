@@ -2,17 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 
-T = TypeVar("T")
 # How often a call checks whether its target has been fenced.
 _FENCE_CHECK_S = 0.25
 
 
-async def unless_fenced(call: Awaitable[T], node_id: int, image: Callable[[], Image]) -> T:
+async def unless_fenced[T](call: Awaitable[T], node_id: int, image: Callable[[], Image]) -> T:
     """The result of a call to a node. Raises ServiceError UNAVAILABLE as soon as that node is
     fenced: if it is frozen, the call would otherwise wait for its timeout, long after failover."""
     pending = asyncio.ensure_future(call)

@@ -38,7 +38,7 @@ class Invitation:
         try:
             compressed = base64.urlsafe_b64decode(word.removeprefix(_PREFIX))
             return cls(**json.loads(zlib.decompress(compressed)))
-        except (ValueError, TypeError, zlib.error):
+        except ValueError, TypeError, zlib.error:
             raise UsageError("the invitation is incomplete or corrupt: copy all of it") from None
 
 

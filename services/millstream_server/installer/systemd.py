@@ -39,7 +39,7 @@ def program_advice() -> str:
     problem = sandbox.program_problem()
     return problem and (
         f"a service cannot run this installation of Millstream: {problem}. Install it in a folder "
-        "such as /opt/millstream, with a Python such as /usr/bin/python3, and run it from there"
+        "such as /opt/millstream, with a Python outside the home folders, and run it from there"
     )
 
 

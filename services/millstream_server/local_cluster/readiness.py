@@ -24,7 +24,7 @@ def _get(host: str, admin_port: int, path: str) -> bytes | None:
         connection.request("GET", path)
         response = connection.getresponse()
         return response.read() if response.status == http.client.OK else None
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

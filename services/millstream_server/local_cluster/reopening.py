@@ -36,7 +36,7 @@ def stored_layout(folder: Path, counts: Mapping[str, int]) -> StoredLayout | Non
             for key in ("address", "adminAddress")
         )
         cluster_id = str(document["clusterId"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise ClusterShapeError(f"{folder / CONNECTION_FILE} is corrupt") from None
     if found != Counter(counts):
         shape = ", ".join(f"{count} {role}" for role, count in found.items())

@@ -4,7 +4,7 @@ An assistant pays for the schemas in every conversation, so the descriptions are
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
@@ -100,9 +100,6 @@ class LineArguments(Arguments, kw_only=True):
     start: Annotated[int, Meta(ge=0, description="The first character")] = 0
 
 
-A = TypeVar("A", bound=Arguments)
-
-
 def schema_of(kind: type[Arguments]) -> dict[str, Any]:
     """Return the JSON schema of a tool's arguments, without references and empty parts."""
     schema: dict[str, Any] = msgspec.json.schema(kind)["$defs"][kind.__name__]
@@ -117,7 +114,7 @@ def schema_of(kind: type[Arguments]) -> dict[str, Any]:
     return schema
 
 
-def parse_arguments(given: Mapping[str, Any], kind: type[A]) -> A:
+def parse_arguments[A: Arguments](given: Mapping[str, Any], kind: type[A]) -> A:
     """Validate a call's arguments. Models often write null or "" for an argument that they omit,
     and numbers as text, so these are accepted. Raises ``msgspec.ValidationError``."""
     present = {name: value for name, value in given.items() if value not in (None, "")}

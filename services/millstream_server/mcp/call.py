@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream import SearchProgress
 from millstream._client.options import ClientOptions
@@ -14,8 +14,6 @@ from millstream_server.mcp.arguments import (
     Selection,
 )
 from millstream_server.mcp.report import Report, new_report
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -40,7 +38,7 @@ class ToolCall:
             **self.settings,
         }
 
-    async def summarize(
+    async def summarize[T](
         self, function: Callable[..., Awaitable[T]], selection: Selection, **options: Any
     ) -> T:
         """Return the result of a function such as ``async_search_counts``. Raises TimeoutError at

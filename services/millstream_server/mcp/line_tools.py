@@ -144,7 +144,7 @@ async def follow_request(call: ToolCall, arguments: RequestArguments) -> Report:
         try:
             if tree := await _trace_report(call, arguments):
                 return tree
-        except (TimeoutError, UnsupportedError):
+        except TimeoutError, UnsupportedError:
             report.notes.append(
                 "Any spans are listed as lines, because their tree needs more time than the "
                 "deadline allows, or a broker newer than version 0.5.0."

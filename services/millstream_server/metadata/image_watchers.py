@@ -63,9 +63,7 @@ class ImageWatchers:
         for watcher in tuple(self._watchers):
             self._drop(watcher, reason)
 
-    async def watch(
-        self, newest: Callable[[], Image]
-    ) -> AsyncGenerator[pb.WatchImageResponse, None]:
+    async def watch(self, newest: Callable[[], Image]) -> AsyncGenerator[pb.WatchImageResponse]:
         """Yields the image, then everything published from now on, and a pulse whenever nothing was
         published for a while. ``newest`` returns the published image.
 

@@ -70,7 +70,7 @@ class ControllerServicer:
                     raise ServiceError(Reason.INVALID_REQUEST, "a later message is not a heartbeat")
                 ack = await self._liveness.heartbeat(session, request.heartbeat)
                 await stream.write(pb.NodeSessionResponse(heartbeat_ack=ack))
-        except (ServiceError, GeneratorExit):  # the latter if the event loop is closed
+        except ServiceError, GeneratorExit:  # the latter if the event loop is closed
             ended_here = True
             raise
         finally:

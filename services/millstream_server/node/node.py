@@ -11,7 +11,7 @@ import random
 from collections.abc import Awaitable
 from functools import partial
 from importlib import metadata
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info
@@ -81,7 +81,6 @@ if TYPE_CHECKING:
     from millstream_server.security.single_sign_on.provider import IdentityProvider
 
 _log = structlog.get_logger()
-_Result = TypeVar("_Result")
 _GRACE_S = 1.0
 _PAUSE_S = 0.2
 _REGISTRATION_TRY_MS = 5_000
@@ -665,7 +664,7 @@ class Node:
             _log.warning("check the security settings", problem=problem)
         self._start_kafka_and_syslog()
 
-    async def _try(self, attempt: Awaitable[_Result]) -> _Result | None:
+    async def _try[Result](self, attempt: Awaitable[Result]) -> Result | None:
         """Return the result, or None after a transient error, so that the caller retries."""
         try:
             return await attempt

@@ -107,7 +107,7 @@ async def probe(host: str, port: int) -> PodState:
                 head = await reader.readuntil(b"\r\n\r\n")
             finally:
                 writer.close()
-    except (OSError, EOFError, asyncio.LimitOverrunError):
+    except OSError, EOFError, asyncio.LimitOverrunError:
         return PodState(host, is_ready=False)
     revision = re.search(rb"(?i)\r\n%b: *(\S+)" % REVISION_HEADER, head)
     is_ready = head.split()[1:2] == [b"200"]

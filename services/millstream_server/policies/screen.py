@@ -107,7 +107,7 @@ def screen_for(rules: TopicRules, is_registered: IsRegistered) -> PolicyScreen |
         return None
     try:
         return PolicyScreen(rules, is_registered)
-    except (KeyError, ValueError):  # The worker reports a policy that this version cannot apply.
+    except KeyError, ValueError:  # The worker reports a policy that this version cannot apply.
         return None
 
 

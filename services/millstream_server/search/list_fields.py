@@ -26,7 +26,7 @@ _PROVISIONAL_GROWTH = 1.25
 
 async def list_fields(
     searches: Searches, request: fields_pb.ListFieldsRequest, caller: Caller
-) -> AsyncGenerator[pb.ListFieldsResponse, None]:
+) -> AsyncGenerator[pb.ListFieldsResponse]:
     """Yield the responses. Raises ServiceError."""
     problem = _problem_with(request)
     if problem:

@@ -23,7 +23,7 @@ _CONCURRENT_SCANS = 16
 
 async def list_patterns(
     searches: Searches, request: ListPatternsRequest, caller: Caller
-) -> AsyncGenerator[pb.ListPatternsResponse, None]:
+) -> AsyncGenerator[pb.ListPatternsResponse]:
     """Yield the progress, and then the patterns. Raises ServiceError."""
     with searches.admitted() as context:
         has_stored_patterns = searches.metadata_version >= FIELDS_VERSION

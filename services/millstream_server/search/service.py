@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from functools import partial
-from typing import TypeVar
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
@@ -28,14 +27,6 @@ from millstream_server.search.older_versions.derived_fields import (
 )
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.schema_versions.advice import FieldUses, Uses
-
-_Response = TypeVar(
-    "_Response",
-    pb.SearchResponse,
-    pb.ListFieldsResponse,
-    pb.ListPatternsResponse,
-    pb.GetUsageResponse,
-)
 
 _RETRY_AFTER_MS = 1000
 _WAITING_MAX = 256
@@ -62,7 +53,7 @@ class Searches:
 
     async def search(
         self, request: pb.SearchRequest, caller: Caller
-    ) -> AsyncGenerator[pb.SearchResponse, None]:
+    ) -> AsyncGenerator[pb.SearchResponse]:
         """Yield the responses of a search. Raises ServiceError."""
         with self.admitted():
             async with contextlib.aclosing(self.run(request, caller)) as responses:
@@ -127,7 +118,7 @@ class Searches:
         caller: Caller,
         aggregation: Aggregation | None = None,
         aggregated_fields: Sequence[str] = (),
-    ) -> AsyncGenerator[pb.SearchResponse, None]:
+    ) -> AsyncGenerator[pb.SearchResponse]:
         """Like ``search``, for a call that has been admitted. With an aggregation, the request must
         have an empty ``count``, and the responses only report progress, unless the aggregation is a
         ``HitSelection``."""
@@ -167,7 +158,7 @@ class Searches:
         aggregation: Aggregation,
         times_ms: tuple[int, int | None],
         accepts_topic: Callable[[str], bool],
-    ) -> AsyncGenerator[pb.SearchResponse, None]:
+    ) -> AsyncGenerator[pb.SearchResponse]:
         """Like ``run``, with a selector and a pipeline in place of the request's query. The
         request's patterns need not match any topic."""
         context = self._context
@@ -189,14 +180,21 @@ class Searches:
         """Return the constructor of a caller's searches on this broker."""
         return partial(Search, self._context, Leaders(self._context, caller), self._memory)
 
-    async def with_policies(
+    async def with_policies[
+        Response: (
+            pb.SearchResponse,
+            pb.ListFieldsResponse,
+            pb.ListPatternsResponse,
+            pb.GetUsageResponse,
+        )
+    ](
         self,
-        responses: AsyncGenerator[_Response, None],
+        responses: AsyncGenerator[Response],
         entries: Sequence[str],
         query: str,
         caller: Caller,
         accepts_topic: Callable[[str], bool] = lambda name: True,
-    ) -> AsyncGenerator[_Response, None]:
+    ) -> AsyncGenerator[Response]:
         """Fill ``SearchProgress.removing_policies`` in the responses of a call with these topics
         and this query. Raises ServiceError."""
         context = self._context

@@ -21,7 +21,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from millstream_server.runtime.system.interfaces import Executor, T
+from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import AppendDone, StagedAppend
@@ -184,7 +184,7 @@ class DirectoryWriter:
         if earlier is not part:
             earlier.extend(part)
 
-    def run(
+    def run[T](
         self,
         log: Log,
         job: Callable[[], T],

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Coroutine, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from millstream_metadata.image import Image
 from millstream_server.node.config import NodeConfig
@@ -18,7 +18,6 @@ from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.testing.guarded_files import GuardedFiles
 from millstream_server.testing.moving_clock import MovingClock
 
-T = TypeVar("T")
 _START_S_MAX = 30.0
 _CLEAN_UP_S_MAX = 2.0
 
@@ -122,7 +121,7 @@ class NodeThread:
         """Wait until the threads and tasks of a killed node have stopped."""
         self._thread.join(2 * _CLEAN_UP_S_MAX)
 
-    def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         running: Future[T] = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
         return running.result(_START_S_MAX)
 

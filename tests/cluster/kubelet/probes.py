@@ -40,7 +40,7 @@ async def ask(probe: Probe, address: str) -> bool:
             if probe.path:
                 return await _get(address, probe.port, probe.path)
             return await _check(address, probe.port, probe.service)
-    except (OSError, TimeoutError, ValueError, grpc.RpcError):
+    except OSError, TimeoutError, ValueError, grpc.RpcError:
         return False
 
 

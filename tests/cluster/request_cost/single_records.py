@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream import AsyncConsumer, AsyncProducer, TopicPartition
 from millstream.transport.event_loop import new_event_loop
@@ -12,7 +12,6 @@ from tests.cluster.request_cost.versions import PARTITIONS, BenchmarkError
 
 VALUE = b"x" * 100
 _TIMEOUT_S = 60
-_Result = TypeVar("_Result")
 
 
 class SingleRecords:
@@ -77,7 +76,7 @@ async def single_records(
         reading.cancel()
 
 
-def run(main: Coroutine[Any, Any, _Result]) -> _Result:
+def run[Result](main: Coroutine[Any, Any, Result]) -> Result:
     """Run a coroutine on the event loop that the SDK prefers."""
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(main)

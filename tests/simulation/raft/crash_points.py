@@ -140,7 +140,7 @@ def play(world: CrashWorld, script: Script = fixed_voters) -> CrashWorld:
             world.step(4)
             for node in VOTERS:
                 world.start(node)
-    except (RaftDirectoryError, NodeStopped):
+    except RaftDirectoryError, NodeStopped:
         pass  # The error is already recorded as a violation.
     return world
 

@@ -301,7 +301,7 @@ class SimCall:
                 for request in requests:
                     await self.write(request)
             await self.done_writing()
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError:
             pass
         except Exception:  # noqa: BLE001 - as gRPC does
             self.cancel()

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from millstream_server.runtime.system.interfaces import T
 from tests.simulation.world.process import Killed, Process
 
 _WRITER = "log-writer"
@@ -50,7 +49,7 @@ class SimExecutor:
         self._told: deque[Callable[[], None]] = deque()
         self._thread = _JobThread(process) if name == _WRITER else None
 
-    def submit(
+    def submit[T](
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
         """See ``Executor``."""

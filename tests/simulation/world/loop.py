@@ -114,7 +114,7 @@ class SimLoop(asyncio.AbstractEventLoop):
                 self._step()
 
     @contextmanager
-    def _run(self) -> Generator[None, None, None]:
+    def _run(self) -> Generator[None]:
         if self._running:
             raise RuntimeError("the loop runs already")
         self._running, self._stopping = True, False
@@ -151,7 +151,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self.trace = hash((self.trace, self.now, scheduled.number))
         try:
             scheduled.context.run(callback, *scheduled.args)
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             raise
         except Exception as error:  # noqa: BLE001 - as asyncio does
             self.call_exception_handler({"message": f"{callback!r} raised", "exception": error})

@@ -11,12 +11,10 @@ import sys
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream_metadata.clock.timeline import Timeline
 from tests.simulation.world.loop import CURRENT, Scheduled, SimLoop
-
-T = TypeVar("T")
 
 
 class Killed(BaseException):
@@ -100,7 +98,7 @@ class Process:
         self._backlog.append(scheduled)
         return False
 
-    def run(self, function: Callable[..., T], *args: Any) -> T:
+    def run[T](self, function: Callable[..., T], *args: Any) -> T:
         """Call a function immediately, in the context of this process."""
         if CURRENT.get() is self:
             return function(*args)
@@ -114,7 +112,7 @@ class Process:
         """Schedule a callback in this process after ``delay_s`` seconds of simulator time."""
         return self.loop.call_in(delay_s, function, *args, context=self.context.copy())
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> Any:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> Any:
         """Start a task of the process."""
         return self.run(self.loop.create_task, work)
 

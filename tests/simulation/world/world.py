@@ -183,7 +183,7 @@ class World:
 
 
 @contextmanager
-def simulation(make: Callable[[], World]) -> Generator[World, None, None]:
+def simulation(make: Callable[[], World]) -> Generator[World]:
     """Run a world. Logged errors go to ``world.logged``. Garbage is collected only at fixed
     moments, since finalizers may run code."""
     before = structlog.get_config()

@@ -56,7 +56,7 @@ def test_the_clients_need_only_the_base_dependencies() -> None:
     code = (
         "import sys;"
         "sys.modules.update(dict.fromkeys("
-        "('numpy', 'pyarrow', 'cramjam', 'structlog', 'pydantic', 'typer', 'backports.zstd')));"
+        "('numpy', 'pyarrow', 'cramjam', 'structlog', 'pydantic', 'typer', 'compression.zstd')));"
         "from millstream import Admin, AsyncConsumer, AsyncProducer, Consumer, Producer;"
         "print('ok')"
     )

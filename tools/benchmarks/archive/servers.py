@@ -7,14 +7,13 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream import Admin, NewTopic
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.fakes.s3_server import S3Bucket, S3Server
 from tests.fakes.store_proxy import StoreProxy
 
-T = TypeVar("T")
 _MEMORY = Path("/dev/shm")
 
 
@@ -75,7 +74,7 @@ def create_topic(address: str, name: str, configs: Mapping[str, str]) -> None:
         admin.wait_for_topics([name])
 
 
-def in_own_process(client: Callable[..., T], *arguments: Any) -> T:
+def in_own_process[T](client: Callable[..., T], *arguments: Any) -> T:
     """Run a busy client where it does not share the interpreter lock with the proxy."""
     with multiprocessing.get_context("spawn").Pool(1) as pool:
         return pool.apply(client, arguments)

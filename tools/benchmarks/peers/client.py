@@ -2,15 +2,14 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Collection
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from tools.benchmarks.peers.log_lines import Load
 from tools.benchmarks.peers.paced import PacedRecords
 from tools.benchmarks.peers.stopwatch import Rate
 
-Value = TypeVar("Value")
 # Blocking libraries return a value, the others a coroutine.
-Outcome: TypeAlias = Value | Awaitable[Value]
+type Outcome[Value] = Value | Awaitable[Value]
 LINGER_MS = 5
 
 

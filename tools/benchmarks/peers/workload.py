@@ -15,7 +15,7 @@ from typing import Any
 
 from millstream.transport.event_loop import new_event_loop
 from tools.benchmarks.client import percentiles
-from tools.benchmarks.peers.client import Client, Outcome, Value
+from tools.benchmarks.peers.client import Client, Outcome
 from tools.benchmarks.peers.log_lines import Load
 from tools.benchmarks.peers.paced import PacedRecords
 from tools.benchmarks.peers.sessions import kill_session, processes_of
@@ -30,7 +30,7 @@ _GAP_RATE = 500
 _GAP_SECONDS_MAX = 60
 
 
-def _done(outcome: Outcome[Value]) -> Value:
+def _done[Value](outcome: Outcome[Value]) -> Value:
     """Return the result of a client method, running it first if it is a coroutine."""
     if not isinstance(outcome, Awaitable):
         return outcome

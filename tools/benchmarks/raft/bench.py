@@ -99,7 +99,7 @@ class VoterProcess:
             try:
                 process.stdin.write(json.dumps({"do": what, **arguments}).encode() + b"\n")
                 line = await process.stdout.readline()
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 raise Died from None
         if not line:
             raise Died
@@ -204,7 +204,7 @@ class Writer:
             voter = self._quorum.voters[turn % 3]
             try:
                 await voter.ask("put")
-            except (Died, Refused):
+            except Died, Refused:
                 turn += 1
                 await asyncio.sleep(0.005)
             else:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.cluster.request_cost.versions import CHECKOUT, Version
 from tools.benchmarks.report import number, table
@@ -12,7 +12,6 @@ from tools.figures import progress
 
 KAFKA = "Kafka"
 VICTORIA_LOGS = "VictoriaLogs"
-_Side = TypeVar("_Side")
 
 
 @dataclass
@@ -37,7 +36,7 @@ class Comparison:
     def versions(self) -> tuple[Version, Version]:
         return self.baseline, CHECKOUT
 
-    def alternating(self, sides: Sequence[_Side]) -> Iterator[_Side]:
+    def alternating[Side](self, sides: Sequence[Side]) -> Iterator[Side]:
         """Yield each side ``repeat`` times. The order is reversed in every other round, so that a
         machine that is getting faster or slower favors no side."""
         for round_number in range(self.repeat):

@@ -227,7 +227,7 @@ class LinkProxies:
                 _Direction(link, reader, behind, self).run(),
                 _Direction(back, behind_reader, writer, self).run(),
             )
-        except (OSError, asyncio.CancelledError):
+        except OSError, asyncio.CancelledError:
             for one in (writer, behind):
                 if one is not None:
                     one.transport.abort()

@@ -94,7 +94,7 @@ class Pushes:
                     connection.request("POST", "/loki/api/v1/push", body, headers)
                     response = connection.getresponse()
                     response.read()
-                except (OSError, HTTPException):
+                except OSError, HTTPException:
                     connection.close()  # The next request connects again.
                     continue
                 if response.status == 204:

@@ -79,7 +79,7 @@ def _metrics(node: NodePlan, timeout_s: float = _TIMEOUT_S) -> str:
     try:
         connection.request("GET", "/metrics")
         return connection.getresponse().read().decode()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return ""
     finally:
         connection.close()

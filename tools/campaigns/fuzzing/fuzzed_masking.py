@@ -23,7 +23,7 @@ SEEDS = [wrapper.wrap(text).encode() for text in _TEXTS for wrapper in WRAPPERS.
 def _is_json(data: bytes) -> bool:
     try:
         return isinstance(json.loads(data.decode()), dict | list)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 

@@ -29,7 +29,7 @@ _JARS = (
     "org.apache.kafka:kafka-clients:3.9.2",
     "org.apache.commons:commons-pool2:2.13.1",
 )
-_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy"
+_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy"
 _PARTITIONS = 3
 _RECORDS = 10_000
 _TIMEOUT_S = 600

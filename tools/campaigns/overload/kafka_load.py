@@ -72,7 +72,7 @@ async def _pipeline(
                     sender.tally.errors[f"Kafka error {code}"] += 1
                 else:
                     sender.succeeded(began_s, source)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             sender.tally.disconnects += 1
             sent_s.clear()
         finally:

@@ -37,14 +37,13 @@ func (b *Builder) Successor() *Builder {
 	emptied := func(c, like column) column {
 		return column{ends: room(c.ends, like.ends), nulls: room(c.nulls, like.nulls), data: room(c.data, like.data)}
 	}
-	return &Builder{columns: columns{
+	return &Builder{
 		keys:         emptied(old.keys, b.keys),
 		values:       emptied(old.values, b.values),
 		timeDeltas:   room(old.timeDeltas, b.timeDeltas),
 		headerEnds:   room(old.headerEnds, b.headerEnds),
 		headerNames:  emptied(old.headerNames, b.headerNames),
-		headerValues: emptied(old.headerValues, b.headerValues),
-	}}
+		headerValues: emptied(old.headerValues, b.headerValues)}
 }
 
 // Recycle gives the buffers to later builders. Nothing that Encode returned may be in use.

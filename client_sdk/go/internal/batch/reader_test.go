@@ -12,7 +12,7 @@ import (
 
 // around makes a stored batch at offset 100.
 func around(payload []byte, count int, lastDelta, attributes uint32) []byte {
-	b := Builder{columns: columns{count: count}}
+	b := Builder{count: count}
 	data := append(b.header(Producer{}, Codec(attributes), Parts{payload}), payload...)
 	le.PutUint64(data[atBaseOffset:], 100)
 	le.PutUint64(data[atAppendTime:], 777)

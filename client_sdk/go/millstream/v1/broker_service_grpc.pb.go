@@ -53,18 +53,18 @@ type BrokerServiceClient interface {
 	// INVALID_REQUEST if a message cannot be parsed. All other errors are reported per partition.
 	//
 	// An idempotent producer writes every record exactly once, even if requests or responses are lost:
-	//   - The producer gets an id from `MetadataService.AllocateProducerId`, and uses acks all. It numbers its records per partition,
-	//     starting at 0, and puts the number of a batch's first record in `RecordBatch.base_sequence`.
-	//   - At most five batches per partition may be in flight, because the leader remembers the last five.
-	//   - If a batch gets no response, the producer resends it unchanged to the current leader, with the same epoch and sequence
-	//     number, before any later batch. If the batch was already appended, the result is the original one or DUPLICATE_SEQUENCE. Both
-	//     mean success.
-	//   - The producer needs a new epoch if a batch fails with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier batches
-	//     are stored, or if it abandons a batch that already has a sequence number. It increments the epoch locally, without a request,
-	//     and restarts the sequence numbers of every partition at 0. It first waits for the outcome of every batch in flight. A batch
-	//     that may have been appended must never be sent with another epoch, or it could be stored twice. After epoch 32767, the
-	//     producer gets a new id. Each partition tracks the epoch separately, so a producer may also increment it only for the affected
-	//     partition.
+	// - The producer gets an id from `MetadataService.AllocateProducerId`, and uses acks all. It numbers its records per partition,
+	//   starting at 0, and puts the number of a batch's first record in `RecordBatch.base_sequence`.
+	// - At most five batches per partition may be in flight, because the leader remembers the last five.
+	// - If a batch gets no response, the producer resends it unchanged to the current leader, with the same epoch and sequence
+	//   number, before any later batch. If the batch was already appended, the result is the original one or DUPLICATE_SEQUENCE. Both
+	//   mean success.
+	// - The producer needs a new epoch if a batch fails with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier batches
+	//   are stored, or if it abandons a batch that already has a sequence number. It increments the epoch locally, without a request,
+	//   and restarts the sequence numbers of every partition at 0. It first waits for the outcome of every batch in flight. A batch
+	//   that may have been appended must never be sent with another epoch, or it could be stored twice. After epoch 32767, the
+	//   producer gets a new id. Each partition tracks the epoch separately, so a producer may also increment it only for the affected
+	//   partition.
 	Produce(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceRequest, ProduceResponse], error)
 	// Reads record batches. The client adds, seeks and removes partitions, and grants credit in bytes. The broker pushes batches as
 	// they become readable. It never exceeds the credit, except that it sends one larger batch when no other data is outstanding.
@@ -215,18 +215,18 @@ type BrokerServiceServer interface {
 	// INVALID_REQUEST if a message cannot be parsed. All other errors are reported per partition.
 	//
 	// An idempotent producer writes every record exactly once, even if requests or responses are lost:
-	//   - The producer gets an id from `MetadataService.AllocateProducerId`, and uses acks all. It numbers its records per partition,
-	//     starting at 0, and puts the number of a batch's first record in `RecordBatch.base_sequence`.
-	//   - At most five batches per partition may be in flight, because the leader remembers the last five.
-	//   - If a batch gets no response, the producer resends it unchanged to the current leader, with the same epoch and sequence
-	//     number, before any later batch. If the batch was already appended, the result is the original one or DUPLICATE_SEQUENCE. Both
-	//     mean success.
-	//   - The producer needs a new epoch if a batch fails with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier batches
-	//     are stored, or if it abandons a batch that already has a sequence number. It increments the epoch locally, without a request,
-	//     and restarts the sequence numbers of every partition at 0. It first waits for the outcome of every batch in flight. A batch
-	//     that may have been appended must never be sent with another epoch, or it could be stored twice. After epoch 32767, the
-	//     producer gets a new id. Each partition tracks the epoch separately, so a producer may also increment it only for the affected
-	//     partition.
+	// - The producer gets an id from `MetadataService.AllocateProducerId`, and uses acks all. It numbers its records per partition,
+	//   starting at 0, and puts the number of a batch's first record in `RecordBatch.base_sequence`.
+	// - At most five batches per partition may be in flight, because the leader remembers the last five.
+	// - If a batch gets no response, the producer resends it unchanged to the current leader, with the same epoch and sequence
+	//   number, before any later batch. If the batch was already appended, the result is the original one or DUPLICATE_SEQUENCE. Both
+	//   mean success.
+	// - The producer needs a new epoch if a batch fails with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier batches
+	//   are stored, or if it abandons a batch that already has a sequence number. It increments the epoch locally, without a request,
+	//   and restarts the sequence numbers of every partition at 0. It first waits for the outcome of every batch in flight. A batch
+	//   that may have been appended must never be sent with another epoch, or it could be stored twice. After epoch 32767, the
+	//   producer gets a new id. Each partition tracks the epoch separately, so a producer may also increment it only for the affected
+	//   partition.
 	Produce(grpc.BidiStreamingServer[ProduceRequest, ProduceResponse]) error
 	// Reads record batches. The client adds, seeks and removes partitions, and grants credit in bytes. The broker pushes batches as
 	// they become readable. It never exceeds the credit, except that it sends one larger batch when no other data is outstanding.

@@ -3,9 +3,11 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
+from google.protobuf.message import Message
+
 from millstream._admin.alerts.messages import build
 from millstream._admin.operation import Operation
-from millstream._client.methods import Method, Q, R
+from millstream._client.methods import Method
 from millstream._errors import InvalidRequestError, QuerySyntaxError, UnsupportedError
 
 
@@ -16,7 +18,7 @@ class Feature(NamedTuple):
     last_version_without: str
 
 
-async def call_for(
+async def call_for[Q: Message, R: Message](
     feature: Feature,
     operation: Operation,
     method: Method[Q, R],

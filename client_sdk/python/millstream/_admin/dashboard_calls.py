@@ -59,7 +59,7 @@ async def list_dashboards(operation: Operation, name: str = "") -> list[Dashboar
     """Return the dashboards that the client may see, or the one with a name."""
     response = await call_for(_DASHBOARDS, operation, _LIST, name=name)
     return [
-        Dashboard(**_values(Dashboard, message) | {"panels": map(_panel, message.panels)})
+        Dashboard(**{**_values(Dashboard, message), "panels": map(_panel, message.panels)})
         for message in response.dashboards
     ]
 
@@ -97,7 +97,7 @@ def _panel_message(panel: DashboardPanel) -> pb.DashboardPanel:
 
 def _panel(message: pb.DashboardPanel) -> DashboardPanel:
     kind = _KIND_NAMES.get(message.kind, "unknown")
-    return DashboardPanel(**_values(DashboardPanel, message) | {"kind": kind})
+    return DashboardPanel(**{**_values(DashboardPanel, message), "kind": kind})
 
 
 def _values(kind: type[Dashboard | DashboardPanel], message: object) -> dict[str, Any]:

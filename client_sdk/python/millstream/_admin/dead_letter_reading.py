@@ -48,7 +48,7 @@ class DeadLetterReader:
 
     async def portions(
         self, queue: QueueInfo, source_topic: str | None, limit: int | None
-    ) -> AsyncGenerator[Portion, None]:
+    ) -> AsyncGenerator[Portion]:
         """Yield the dead letters that exist now, one partition after the other, and none that are
         written later. Raises MillstreamError."""
         if limit is not None and (type(limit) is not int or limit < 1):

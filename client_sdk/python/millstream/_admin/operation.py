@@ -2,17 +2,16 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
+
+from google.protobuf.message import Message
 
 from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import NodeInfo
-from millstream._client.methods import Method, Q, R
+from millstream._client.methods import Method
 from millstream._client.request_session import RequestSession
 from millstream._errors import MillstreamError, TimedOutError, UnavailableError
 from millstream.v1 import metadata_service_pb2 as metadata
-
-Item = TypeVar("Item")
-T = TypeVar("T")
 
 
 class Operation:
@@ -23,11 +22,13 @@ class Operation:
         self._session = session
         self._deadline_ms = client.now_ms() + timeout_ms
 
-    async def call(self, method: Method[Q, R], request: Q) -> R:
+    async def call[Q: Message, R: Message](self, method: Method[Q, R], request: Q) -> R:
         """Send a request to any broker."""
         return await self._client.call(method, request, timeout_ms=self._remaining_ms())
 
-    async def call_node(self, node: NodeInfo, method: Method[Q, R], request: Q) -> R:
+    async def call_node[Q: Message, R: Message](
+        self, node: NodeInfo, method: Method[Q, R], request: Q
+    ) -> R:
         """Send a request to a node. Retries follow the node to a new address, and raise
         UnavailableError once it is unregistered."""
         addresses = self._addresses_of(node)
@@ -46,13 +47,17 @@ class Operation:
             yield current.address
         raise UnavailableError(f"node {node.node_id} was unregistered before it responded")
 
-    async def call_group(self, group_id: str, method: Method[Q, R], request: Q) -> R:
+    async def call_group[Q: Message, R: Message](
+        self, group_id: str, method: Method[Q, R], request: Q
+    ) -> R:
         """Send a request to the coordinator of a group."""
         return await self._client.call_group(
             group_id, method, request, timeout_ms=self._remaining_ms()
         )
 
-    async def write(self, method: Method[Q, R], build: Callable[[metadata.RequestId], Q]) -> R:
+    async def write[Q: Message, R: Message](
+        self, method: Method[Q, R], build: Callable[[metadata.RequestId], Q]
+    ) -> R:
         """Send a metadata write with a new request id."""
         return await self._session.write(self.call, method, build)
 
@@ -68,7 +73,9 @@ class Operation:
         return remaining_ms
 
 
-async def for_each(items: Iterable[Item], action: Callable[[Item], Awaitable[T]]) -> list[T]:
+async def for_each[Item, T](
+    items: Iterable[Item], action: Callable[[Item], Awaitable[T]]
+) -> list[T]:
     """Apply ``action`` to each item in order, even if some fail, and then report the failures."""
     results: list[T] = []
     failures: dict[Any, MillstreamError] = {}

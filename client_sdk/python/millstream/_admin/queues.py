@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import fields
-from typing import Any, TypeVar
+from typing import Any
+
+from google.protobuf.message import Message
 
 from millstream._admin.alerts.messages import build
 from millstream._admin.catalog_calls import Feature, call_for
@@ -18,14 +20,12 @@ from millstream._admin.queue_types import (
 )
 from millstream._admin.types import OffsetSpec
 from millstream._client import methods
-from millstream._client.methods import Method, Q, R
+from millstream._client.methods import Method
 from millstream._client.moments import Time
 from millstream._client.offsets import TopicPartition
 from millstream._errors.status import from_reason
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import queue_service_pb2 as pb
-
-T = TypeVar("T", QueueMemberInfo, QueuePartitionInfo, QueueSetting)
 
 _QUEUES = Feature("queues", "0.4.0")
 
@@ -140,7 +140,9 @@ async def delete_queue(operation: Operation, group_id: str, topics: Iterable[str
     await _call(operation, methods.DELETE_QUEUE, group_id, topics=names)
 
 
-async def _call(operation: Operation, method: Method[Q, R], group_id: str, **values: Any) -> R:
+async def _call[Q: Message, R: Message](
+    operation: Operation, method: Method[Q, R], group_id: str, **values: Any
+) -> R:
     return await call_for(_QUEUES, operation, method, group_id, group_id=group_id, **values)
 
 
@@ -172,7 +174,9 @@ def _backlog(backlog: pb.DeadLetterBacklog) -> DeadLetterBacklog:
     return DeadLetterBacklog(backlog.topic, backlog.waiting, tuple(backlog.next_offsets), sources)
 
 
-def _converted(kind: type[T], message: Any) -> T:
+def _converted[T: (QueueMemberInfo, QueuePartitionInfo, QueueSetting)](
+    kind: type[T], message: Any
+) -> T:
     """Copy the fields with equal names. An unset optional field becomes None."""
 
     def value_of(name: str) -> Any:

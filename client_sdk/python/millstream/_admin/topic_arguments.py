@@ -3,15 +3,13 @@
 from collections.abc import Callable, Mapping
 from functools import wraps
 from inspect import iscoroutinefunction
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream._errors import InvalidRequestError
 from millstream._typed.topic import Topic
 
-T = TypeVar("T")
 
-
-def rejecting_typed_topics(cls: type[T]) -> type[T]:
+def rejecting_typed_topics[T](cls: type[T]) -> type[T]:
     """Check the arguments of all public coroutine methods, including the inherited ones.
 
     Protobuf's own error would name neither the argument nor its type.

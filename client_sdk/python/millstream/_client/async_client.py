@@ -3,10 +3,11 @@
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import grpc.aio
+from google.protobuf.message import Message
 
 from millstream._client import methods
 from millstream._client.authenticator import Authenticator
@@ -22,7 +23,7 @@ from millstream._client.config import ClientConfig
 from millstream._client.connection import FAILING_MS_MAX, AddressBook, channel_options
 from millstream._client.credentials import Credentials
 from millstream._client.fork import fork_error, watch_forks
-from millstream._client.methods import DESCRIBE_TOPICS, Method, Q, R
+from millstream._client.methods import DESCRIBE_TOPICS, Method
 from millstream._client.reachability import Reachability
 from millstream._client.retry import Attempts, Backoff, Random, is_denial
 from millstream._client.streaming import with_callbacks
@@ -43,7 +44,6 @@ from millstream._errors.request import CredentialsPendingError
 from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
 
-T = TypeVar("T")
 _FAILING = grpc.ChannelConnectivity.TRANSIENT_FAILURE
 # How long calls on a replaced channel may take to finish.
 _GRACE_S = 1.0
@@ -244,7 +244,7 @@ class AsyncClient:
 
     # ---- calls
 
-    async def call(
+    async def call[Q: Message, R: Message](
         self,
         method: Method[Q, R],
         request: Q,
@@ -276,13 +276,13 @@ class AsyncClient:
                 delay_ms = attempts.delay_ms(error, self.now_ms(), idempotent=method.idempotent)
             await asyncio.sleep(delay_ms / 1000)
 
-    async def _call_once(
+    async def _call_once[Q: Message, R: Message](
         self, method: Method[Q, R], request: Q, address: str, timeout_ms: int
     ) -> R:
         multicallable: Any = self.channel(address).unary_unary(
             method.path,
             request_serializer=method.request.SerializeToString,
-            response_deserializer=method.response.FromString,  # type: ignore[attr-defined]
+            response_deserializer=method.response.FromString,
         )
         loop = asyncio.get_running_loop()
         overdue = loop.call_later(OVERDUE_MS / 1000, self.watch.response_overdue)
@@ -304,7 +304,7 @@ class AsyncClient:
         self.reachability.answered(address)
         return answer
 
-    def _check_history(self, method: Method[Q, R], restores: int) -> None:
+    def _check_history[Q: Message, R: Message](self, method: Method[Q, R], restores: int) -> None:
         """Keep a request that was prepared before a restore from reaching the restored cluster."""
         if not method.needs_history:
             return
@@ -354,7 +354,7 @@ class AsyncClient:
         """Drop the cached coordinator: the next call looks it up again."""
         self._coordinators.pop(group_id, None)
 
-    async def call_group(
+    async def call_group[Q: Message, R: Message](
         self, group_id: str, method: Method[Q, R], request: Q, *, timeout_ms: int | None = None
     ) -> R:
         """Make a unary call to the group's coordinator, and look it up again if it has moved."""
@@ -373,7 +373,7 @@ class AsyncClient:
                 delay_ms = attempts.delay_ms(error, self.now_ms(), idempotent=method.idempotent)
             await asyncio.sleep(delay_ms / 1000)
 
-    async def call_group_once(
+    async def call_group_once[Q: Message, R: Message](
         self, group_id: str, method: Method[Q, R], request: Q, timeout_ms: int
     ) -> R:
         """Make one attempt of ``call_group``, for a caller whose retries need a new request."""
@@ -388,7 +388,7 @@ class AsyncClient:
 
     # ---- metadata
 
-    async def wait_until(self, condition: Callable[[], T | None], timeout_ms: int) -> T:
+    async def wait_until[T](self, condition: Callable[[], T | None], timeout_ms: int) -> T:
         """Wait until ``condition()`` is not None; it is checked after every metadata change.
 
         Raises TimedOutError (not indeterminate), UnauthenticatedError, or the reason why the client

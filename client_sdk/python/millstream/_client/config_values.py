@@ -173,7 +173,7 @@ def _number(name: str, value: Any, kind: type, minimum: float | None) -> Any:
         number = kind(amount)
         if isinstance(value, bool) or (isinstance(value, float) and number != value):
             raise ValueError
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         wanted = "an integer" if kind is int else "a number"
         raise InvalidConfigError(f"{name} must be {wanted}, not {value!r}") from None
     if not (minimum is None or number >= minimum) or number == float("inf"):

@@ -81,7 +81,7 @@ def _load(config: ClientConfig) -> ssl.SSLContext:
         if certificate:
             # An empty password keeps OpenSSL from prompting for one at the terminal.
             context.load_cert_chain(certificate, key, password=lambda: b"")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         if _ENCRYPTED.search(_read("ssl.key.location", key) or b""):
             raise InvalidConfigError(
                 f"ssl.key.location {key} is encrypted, and keys with a passphrase are not "

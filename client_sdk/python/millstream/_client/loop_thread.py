@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
 from queue import Empty
-from typing import Any, Concatenate, NamedTuple, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, NamedTuple, Protocol
 
 from millstream._client.clock import Real
 from millstream._client.fork import fork_error, watch_forks
@@ -36,8 +36,6 @@ from millstream._threads import (
 )
 from millstream.transport.event_loop import new_event_loop
 
-P = ParamSpec("P")
-T = TypeVar("T")
 # How long the tasks of a stopped loop may take to finish.
 _END_S_MAX = 1.0
 # Extra iterations of a stopped loop, so that calls woken by the close can return their results.
@@ -120,7 +118,7 @@ class _Job:
 _job: ContextVar[_Job] = ContextVar("job")
 
 
-async def call_in_waiting_thread(function: Callable[[], T]) -> T:
+async def call_in_waiting_thread[T](function: Callable[[], T]) -> T:
     """Call a function in the thread that waits for this coroutine, and return its result.
 
     The coroutine must have been started by ``LoopThread.run``.
@@ -137,7 +135,7 @@ async def call_in_waiting_thread(function: Callable[[], T]) -> T:
     return value
 
 
-def call_while_loop_waits(function: Callable[[], T]) -> T:
+def call_while_loop_waits[T](function: Callable[[], T]) -> T:
     """Like ``call_in_waiting_thread``, but block the loop so the function can use its state."""
     job = _job.get()
     answers: SimpleQueue[_CoroutineResult] = SimpleQueue()
@@ -204,7 +202,7 @@ class LoopThread:
     def rest(self) -> None:
         """Block the loop until the next call, because the program is exiting.
 
-        Before Python 3.14, a thread that runs during interpreter shutdown may crash the process.
+        Its tasks would otherwise run while the interpreter destroys the objects that they use.
         """
         if not self._running or self._waiting or self.refusal or not self.may_rest:
             return
@@ -234,7 +232,7 @@ class LoopThread:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(threading.Event().wait)
 
-    def run(
+    def run[T](
         self, coroutine: Coroutine[Any, Any, T], undo: Callable[[], object] = lambda: None
     ) -> T:
         """Run a coroutine on the loop, and return its result or raise its error.
@@ -270,7 +268,7 @@ class LoopThread:
         finally:
             del message  # The error's traceback refers to this frame.
 
-    def submit(self, coroutine: Coroutine[Any, Any, T]) -> "Future[T]":
+    def submit[T](self, coroutine: Coroutine[Any, Any, T]) -> "Future[T]":
         """Start a coroutine on the loop, without waiting for its result."""
         try:
             self._call_soon(lambda: None)
@@ -293,7 +291,7 @@ class LoopThread:
             self._waiting.discard(job)
             self._left.pop(job, None)
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Call a function on the loop, or in the calling thread if there is no loop."""
         if self._is_current:
             return function()
@@ -462,7 +460,7 @@ def _rest_at_exit() -> None:
 atexit.register(_rest_at_exit)
 
 
-def _finish(future: "asyncio.Future[T]", value: T) -> None:
+def _finish[T](future: "asyncio.Future[T]", value: T) -> None:
     if not future.done():
         future.set_result(value)
 
@@ -478,7 +476,7 @@ class BlockingClient(Protocol):
     _client: Any
 
 
-def blocking(
+def blocking[**P, T](
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
     undo: Callable[[Any], object] = lambda _: None,
 ) -> Callable[Concatenate[Any, P], T]:
@@ -493,7 +491,7 @@ def blocking(
     return _renamed(call)
 
 
-def on_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
+def on_loop[**P, T](method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
     """Wrap a synchronous method of an asyncio client so that it runs on the loop."""
 
     @functools.wraps(method)
@@ -511,7 +509,7 @@ def _read(argument: object) -> object:
     return list(argument) if isinstance(argument, Iterator) else argument
 
 
-def _renamed(call: Callable[P, T]) -> Callable[P, T]:
+def _renamed[**P, T](call: Callable[P, T]) -> Callable[P, T]:
     call.__qualname__ = call.__qualname__.removeprefix("Async")
     # Mock libraries would treat the wrapper like the wrapped function, which is asynchronous.
     call.__signature__ = inspect.signature(call)  # type: ignore[attr-defined]

@@ -1,7 +1,7 @@
 """Describes the unary RPCs and the watch: their paths, message types and idempotence."""
 
 from dataclasses import dataclass
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
@@ -19,9 +19,6 @@ class Message(Protocol):
         """Serialize the message."""
 
 
-Q = TypeVar("Q", bound=Message)
-R = TypeVar("R", bound=Message)
-
 _WITH_HISTORY = (
     group.CommitOffsetsRequest,
     group.CommitTransactionOffsetsRequest,
@@ -30,7 +27,7 @@ _WITH_HISTORY = (
 
 
 @dataclass(frozen=True, slots=True)
-class Method(Generic[Q, R]):
+class Method[Q: Message, R: Message]:
     """An RPC.
 
     Reads are ``idempotent``, and so are writes with a request id or a target state. They may be
@@ -53,7 +50,7 @@ class Method(Generic[Q, R]):
         return "request_id" in fields or self.request in _WITH_HISTORY
 
 
-def method_of(
+def method_of[Q: Message, R: Message](
     request: type[Q], response: type[R], *, idempotent: bool = True, slow: bool = False
 ) -> Method[Q, R]:
     """Describe the RPC that is named after its request, in a file with one service."""

@@ -74,9 +74,8 @@ def _whole_ms(name: str, time: int) -> int:
 
 def _datetime_ms(name: str, time: datetime) -> int:
     try:
-        # In Python 3.11, ``astimezone`` is an hour early for a time that daylight saving skips.
-        aware = time if time.tzinfo else _EPOCH + timedelta(seconds=time.timestamp())
-    except (OverflowError, ValueError):
+        aware = time if time.tzinfo else time.astimezone()
+    except OverflowError, ValueError:
         raise InvalidRequestError(
             f"{name}: {time!r} is out of range for the local time zone"
         ) from None

@@ -5,9 +5,11 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from google.protobuf.message import Message
+
 from millstream._client import methods
 from millstream._client.cluster import ClusterChange
-from millstream._client.methods import Method, Q, R
+from millstream._client.methods import Method
 from millstream._errors import UnknownSessionError
 from millstream.v1 import metadata_service_pb2 as metadata
 
@@ -30,7 +32,7 @@ class RequestSession:
         if change.restored:
             self.session_id = 0
 
-    async def write(
+    async def write[Q: Message, R: Message](
         self, call: Call, method: Method[Q, R], build: Callable[[metadata.RequestId], Q]
     ) -> R:
         """Send a metadata write with a new request id. Open the session if there is none."""

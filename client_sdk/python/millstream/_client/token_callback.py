@@ -189,5 +189,5 @@ def _parse(result: object) -> tuple[str, float | None]:
 def _timestamp(moment: datetime) -> float:
     try:
         return moment.timestamp()
-    except (OverflowError, OSError, ValueError):  # the local time of ``datetime.min`` or ``max``
+    except OverflowError, OSError, ValueError:  # the local time of ``datetime.min`` or ``max``
         return _EXPIRY_S_MAX if moment.year > 2001 else 0

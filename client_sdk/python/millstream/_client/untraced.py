@@ -3,15 +3,12 @@
 Only the OpenTelemetry instrumentor reads the mark.
 """
 
-from typing import TypeVar
 from weakref import WeakSet
-
-T = TypeVar("T")
 
 _clients: WeakSet[object] = WeakSet()
 
 
-def untraced(client: T) -> T:
+def untraced[T](client: T) -> T:
     """Mark a client, and return it."""
     _clients.add(client)
     return client

@@ -196,7 +196,7 @@ class MetadataWatch:
             address = others[int(self._random.uniform(0, len(others))) % len(others)]
             try:
                 await self._read(slot, address, backoff.reset, out_of_touch=False)
-            except (grpc.RpcError, MillstreamError):
+            except grpc.RpcError, MillstreamError:
                 await asyncio.sleep(backoff.next_ms() / 1000)
 
     async def _read(

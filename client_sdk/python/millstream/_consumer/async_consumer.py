@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from functools import partial
 from inspect import isawaitable
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar, Unpack
+from typing import Any, Generic, Self, Unpack
 
 from millstream._client import methods
 from millstream._client.async_client import AsyncClient, OpenChannel
@@ -54,7 +54,6 @@ from millstream._tables.lookups import ConsumedTables
 from millstream._typed.topic import Topic, codecs_of, topic_name
 from millstream.v1 import broker_service_pb2
 
-T = TypeVar("T")
 _LEAVE_MS_MAX = 5_000
 # How often a consumer that always has records yields to other tasks and checks its session.
 YIELD_INTERVAL_S = 0.01
@@ -403,7 +402,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         found = await self._poll(take, timeout_ms, take_rest)
         return self._watched(_as_list(found))
 
-    def _watched(self, items: list[T]) -> list[T]:
+    def _watched[T](self, items: list[T]) -> list[T]:
         return self._core.transaction_offsets.watch([items])[0]
 
     async def consume_batch(self, timeout: float | None = None) -> ConsumerBatch[V] | None:
@@ -466,7 +465,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
                 return decoded
         return None
 
-    async def _poll(
+    async def _poll[T](
         self,
         take: Callable[[], T | None],
         timeout_ms: int | None,
@@ -525,7 +524,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
             if waited:  # Other tasks ran during the wait, so the next poll need not yield.
                 self._yield_at_ms = now_ms + _YIELD_INTERVAL_MS
 
-    def _take_in_session(self, take: Callable[[], T | None]) -> T | None:
+    def _take_in_session[T](self, take: Callable[[], T | None]) -> T | None:
         """Return the result of ``take``, or None if the session has expired in the meantime.
 
         A deserializer or an import may block the loop, and with it the heartbeats, for any time.
@@ -542,7 +541,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         """Connect for a poll. Returns False if the poll's timeout expires first."""
         try:
             await self._connect(timeout_ms)
-        except (TimedOutError, UnavailableError):
+        except TimedOutError, UnavailableError:
             if timeout_ms is None or timeout_ms >= self._config.default_api_timeout_ms:
                 raise
             return False  # The connection failure has been logged.

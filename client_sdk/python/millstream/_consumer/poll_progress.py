@@ -288,7 +288,8 @@ class PolledList(list[Any]):
         return NotImplemented  # The other list concatenates, so that += still changes it in place.
 
     def __reversed__(self) -> Iterator[Any]:
-        return iter(self[::-1])
+        backwards: list[Any] = self[::-1]
+        return iter(backwards)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return list, (self.copy(),)

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from millstream._client.async_client import AsyncClient, OpenChannel
 from millstream._consumer.core import ConsumerCore
@@ -27,7 +27,6 @@ from millstream._loggers import get_logger
 if TYPE_CHECKING:
     from millstream._consumer.dead_letter_writer import DeadLetterWriter
 
-T = TypeVar("T")
 _log = get_logger("millstream.process")
 # The pause after a dead letter, or its topic, has failed with a retriable error.
 _RETRY_S = 1.0
@@ -50,7 +49,7 @@ class ProcessedConsumer(Protocol):
     async def start(self) -> None:
         """Connect to the cluster."""
 
-    async def _poll(self, take: Callable[[], T | None], timeout_ms: int | None) -> T | None: ...
+    async def _poll[T](self, take: Callable[[], T | None], timeout_ms: int | None) -> T | None: ...
 
     async def _wait(self, condition: Callable[[], bool], timeout_ms: int | None = None) -> bool: ...
 

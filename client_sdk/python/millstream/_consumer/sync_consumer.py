@@ -4,7 +4,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from operator import length_hint
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Self, Unpack
 
 from millstream._client.clock import Clock, Real
 from millstream._client.durations import Duration
@@ -35,7 +35,6 @@ from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 from millstream._handlers.checks import RECORD_HANDLERS
 from millstream._typed.topic import Topic
 
-T = TypeVar("T")
 _AS_BYTES = Deserializers()
 
 
@@ -69,7 +68,7 @@ class _LoopThreadConsumer(AsyncConsumer):
         self._core.undo_poll()
         self._pump()
 
-    def _poll(
+    def _poll[T](
         self,
         take: Callable[[], T | None],
         timeout_ms: int | None,
@@ -79,7 +78,7 @@ class _LoopThreadConsumer(AsyncConsumer):
             take = partial(self._take_in_polling_thread, take)
         return super()._poll(take, timeout_ms, take_rest)
 
-    def _take_in_polling_thread(self, take: Callable[[], T | None]) -> T | None:
+    def _take_in_polling_thread[T](self, take: Callable[[], T | None]) -> T | None:
         delivery = self._core.delivery
         if not delivery.has_ready:
             return take()
@@ -400,7 +399,7 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
         """Wait for records. Returns None on a timeout."""
         return self._run(self._client.next_chunk(milliseconds(timeout)))
 
-    def _run(
+    def _run[T](
         self, coroutine: Coroutine[Any, Any, T], undo: Callable[[], object] = lambda: None
     ) -> T:
         """Run a coroutine on the loop thread, which also checks the group session.

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, islice, repeat
 from types import MappingProxyType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.arrow import decode_arrow
@@ -35,7 +35,6 @@ BatchDamage = (CorruptBatchError, CorruptRecordsError, DecompressionError)
 NoCodec = UnsupportedCodecError
 TooNew = NewerBatchError
 
-_T = TypeVar("_T")
 
 _NO_HEADERS: Headers = ()
 
@@ -233,7 +232,7 @@ def concatenate(batches: Sequence[ConsumerBatch]) -> ConsumerBatch:
         *batches, strict=True
     )
 
-    def optional(parts: Sequence[list[_T] | None], absent: _T) -> list[_T] | None:
+    def optional[T](parts: Sequence[list[T] | None], absent: T) -> list[T] | None:
         if not any(parts):
             return None
         filled = [part or [absent] * len(of) for part, of in zip(parts, offsets, strict=True)]

@@ -33,10 +33,6 @@ class FetchPhase(Enum):
     FAILED = "failed"
 
 
-# Looking up the member of an enum is slow before Python 3.12.
-_FETCHING = FetchPhase.FETCHING
-
-
 class OffsetAndEpoch(NamedTuple):
     """A position in a log: an offset, and the leader epoch of the previous record, if known."""
 
@@ -232,7 +228,7 @@ class FetchedPartition:
     @property
     def deliverable(self) -> bool:
         """True if the application may get its records."""
-        return self.phase is _FETCHING and not (
+        return self.phase is FetchPhase.FETCHING and not (
             self.paused or self.revoked or self.held or self.awaits_schema
         )
 

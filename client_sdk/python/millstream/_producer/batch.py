@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from copy import copy
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from millstream._errors import MillstreamError
 from millstream._producer.unseen import unseen_failures
@@ -27,7 +27,6 @@ _NO_HEADERS: RecordHeaders = ()
 # The largest distance from the first timestamp. After a split, any record may be the first.
 _DISTANCE_MS_MAX = TIMESTAMP_DELTA_MS_MAX // 2
 _DELTA = struct.Struct("i")
-T = TypeVar("T")
 
 
 class Durability(enum.IntEnum):
@@ -172,7 +171,7 @@ class BatchDraft:
         self.callback = callback
 
 
-def run_ranges(runs: Sequence[tuple[int, T]], count: int) -> list[tuple[int, int, T]]:
+def run_ranges[T](runs: Sequence[tuple[int, T]], count: int) -> list[tuple[int, int, T]]:
     """Return the runs of ``count`` records as (first index, end index, value)."""
     found = []
     for begin, item in reversed(runs):

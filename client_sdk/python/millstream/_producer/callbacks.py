@@ -81,7 +81,7 @@ class DueCallbacks:
             while length_hint(errors):
                 try:
                     deque(calls, maxlen=0)
-                except (Exception, CancelledError):  # noqa: BLE001 - raised by the application
+                except Exception, CancelledError:  # noqa: BLE001 - raised by the application
                     _log.exception("a delivery callback raised an exception")
                 else:
                     if length_hint(errors):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from queue import Empty
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
 from millstream._client.unsupported_names import UnsupportedName
@@ -23,7 +23,6 @@ from millstream._producer.batch import Batch, RecordMetadata
 from millstream._threads import SimpleQueue
 
 _log = get_logger("millstream")
-R = TypeVar("R")
 
 
 class Flushed(int):
@@ -59,7 +58,7 @@ class _Place(tuple[Batch, int]):
     place: int = _Fields.place
 
 
-class _DoneCallback(Generic[R]):
+class _DoneCallback[R]:
     """A batch waiter that passes a receipt to a callback when the batch is done."""
 
     def __init__(

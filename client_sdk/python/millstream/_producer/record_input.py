@@ -57,7 +57,7 @@ def as_headers(headers: Mapping[str, Any] | Iterable[tuple[str, Any]]) -> Record
             if not isinstance(name, str):
                 raise InvalidRequestError(f"a header's name must be a string, not {name!r}")
             out.append((name, None if value is None else as_bytes(value, "header")))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidRequestError(
             "headers must be a mapping, or pairs of a name and a value"
         ) from None

@@ -608,7 +608,7 @@ class Producer(UnsupportedProducerNames):
             self._due.remove(due)
             if not self._news.empty():
                 self._news.get_nowait()
-        except (ValueError, Empty):  # Another thread was faster.
+        except ValueError, Empty:  # Another thread was faster.
             pass
         return count
 

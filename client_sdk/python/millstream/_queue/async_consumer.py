@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import partial
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from millstream._client.config import QueueConsumerConfig
 from millstream._client.durations import Duration
@@ -19,15 +19,13 @@ from millstream._queue.base import BaseQueueConsumer
 from millstream._queue.job import Job
 from millstream._queue.task_workers import TaskWorkers
 
-T = TypeVar("T")
-
 
 class _ApplicationLoop:
     """The event loop of the application, to which its async ``token_callback`` may be tied."""
 
     loop: asyncio.AbstractEventLoop
 
-    async def call(self, function: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def call[T](self, function: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Await the function on that loop, from another loop."""
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(function(), self.loop))
 
@@ -53,7 +51,7 @@ class AsyncQueueConsumer(BaseQueueConsumer[V]):
             return settings
         return replace(settings, token_callback=partial(self._application.call, callback))
 
-    def _submit(self, coroutine: Coroutine[Any, Any, T]) -> "asyncio.Future[T]":
+    def _submit[T](self, coroutine: Coroutine[Any, Any, T]) -> "asyncio.Future[T]":
         """Run a coroutine of the session. Channels from ``open_channel`` need the caller's loop."""
         self._application.loop = asyncio.get_running_loop()
         if self._has_own_channels:

@@ -26,21 +26,21 @@ class AsyncSearch(SearchBase):
     Leaving the loop or cancelling its task closes the search.
     """
 
-    async def __aiter__(self) -> AsyncGenerator[SearchHit, None]:
+    async def __aiter__(self) -> AsyncGenerator[SearchHit]:
         """Yield the hits in order."""
         async with aclosing(self._read()) as pages:
             async for page in pages:
                 for hit in self._hits_of(page):
                     yield hit
 
-    async def pages(self) -> AsyncGenerator[SearchPage, None]:
+    async def pages(self) -> AsyncGenerator[SearchPage]:
         """Yield every response of the broker, including those that only report progress."""
         async with aclosing(self._read()) as pages:
             async for page in pages:
                 self._deliver()
                 yield page
 
-    async def arrow_batches(self, *, with_bytes: bool = False) -> AsyncGenerator[Any, None]:
+    async def arrow_batches(self, *, with_bytes: bool = False) -> AsyncGenerator[Any]:
         """Yield the hits as ``pyarrow.RecordBatch`` objects, which all have the same schema.
 
         ``with_bytes`` is the same as in ``Search.arrow_batches``.
@@ -53,7 +53,7 @@ class AsyncSearch(SearchBase):
                 if batch is not None:
                     yield batch
 
-    async def _read(self) -> AsyncGenerator[SearchPage, None]:
+    async def _read(self) -> AsyncGenerator[SearchPage]:
         self._begin()
         try:
             while not self._is_closed and (page := await self._stream.read()) is not None:

@@ -5,13 +5,12 @@ This logic is frozen. New formats and field names belong in the server's ``logs.
 
 import re
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream._fetch.records import Headers
 from millstream._search.core_fields import CoreFields, as_text, as_time, json_object, record_time
 from millstream._search.schema import ALIASES, LEVELS, NESTED, PAIR, RANKS
 
-T = TypeVar("T")
 _PAIR = re.compile(PAIR)
 _PID = re.compile(r"[0-9]{1,18}")
 
@@ -52,7 +51,7 @@ class _LineFields:
         }
         self._nested = [name for name in NESTED if type(fields.get(name)) is dict]
 
-    def take(self, field: str, convert: Callable[[Any], T | None]) -> T | None:
+    def take[T](self, field: str, convert: Callable[[Any], T | None]) -> T | None:
         """Remove and return the first value of a field for which ``convert`` has a result."""
         for name in (field, *ALIASES.get(field, ())):
             if (value := _take(self._fields, name, convert)) is not None:
@@ -65,7 +64,7 @@ class _LineFields:
         return None
 
 
-def _take(fields: dict[str, Any], name: str, convert: Callable[[Any], T | None]) -> T | None:
+def _take[T](fields: dict[str, Any], name: str, convert: Callable[[Any], T | None]) -> T | None:
     """Remove and return a value. A dot is part of the name, or leads into an object."""
     if (found := fields.get(name)) is not None and (value := convert(found)) is not None:
         del fields[name]
@@ -74,7 +73,7 @@ def _take(fields: dict[str, Any], name: str, convert: Callable[[Any], T | None])
     return _take_inside(fields, outer, inner, convert) if dot else None
 
 
-def _take_inside(
+def _take_inside[T](
     fields: dict[str, Any], outer: str, name: str, convert: Callable[[Any], T | None]
 ) -> T | None:
     inner = fields.get(outer)

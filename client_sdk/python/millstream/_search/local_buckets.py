@@ -23,7 +23,7 @@ def zone_of(time_zone: str | tzinfo) -> tzinfo | None:
         return None
     try:
         return UTC if time_zone == "UTC" else ZoneInfo(time_zone)
-    except (ZoneInfoNotFoundError, OSError, TypeError, ValueError):
+    except ZoneInfoNotFoundError, OSError, TypeError, ValueError:
         raise InvalidRequestError(
             f"time_zone must be a name such as Europe/Berlin, UTC or local, not {time_zone!r}"
         ) from None
@@ -33,7 +33,7 @@ def local(timestamp_ms: int, zone: tzinfo | None = None) -> datetime | None:
     """Return the local time, or None for a timestamp outside the years 1 to 9999."""
     try:
         return (_EPOCH + timedelta(milliseconds=timestamp_ms)).astimezone(zone)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return None
 
 

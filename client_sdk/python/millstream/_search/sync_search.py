@@ -32,13 +32,13 @@ class Search(SearchBase):
         super().__init__(stream)
         self._thread = LoopThread()
 
-    def __iter__(self) -> Generator[SearchHit, None, None]:
+    def __iter__(self) -> Generator[SearchHit]:
         """Yield the hits in order."""
         with closing(self._read()) as pages:
             for page in pages:
                 yield from self._hits_of(page)
 
-    def pages(self) -> Generator[SearchPage, None, None]:
+    def pages(self) -> Generator[SearchPage]:
         """Yield every response of the broker, including those that only report progress."""
         with closing(self._read()) as pages:
             for page in pages:
@@ -58,7 +58,7 @@ class Search(SearchBase):
         batches = HitBatches(with_fields=self._stream.state.has_fields, with_bytes=with_bytes)
         return import_arrow().RecordBatchReader.from_batches(batches.schema, self._batches(batches))
 
-    def _batches(self, batches: HitBatches) -> Generator[Any, None, None]:
+    def _batches(self, batches: HitBatches) -> Generator[Any]:
         with closing(self._read()) as pages:
             for page in pages:
                 batch = batches.convert(page.hits)
@@ -66,7 +66,7 @@ class Search(SearchBase):
                 if batch is not None:
                     yield batch
 
-    def _read(self) -> Generator[SearchPage, None, None]:
+    def _read(self) -> Generator[SearchPage]:
         self._begin()
         try:
             while (page := self._thread.run(self._stream.read())) is not None:

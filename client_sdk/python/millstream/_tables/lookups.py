@@ -36,7 +36,7 @@ async def look_up_latest(client: AsyncClient, topic: str) -> pb.GetSchemaRespons
     try:
         request = pb.GetSchemaVersionRequest(subject=f"{topic}-value")
         found = await client.call(GET_SCHEMA_VERSION, request)
-    except (UnknownResourceError, PermissionDeniedError, UnsupportedError):
+    except UnknownResourceError, PermissionDeniedError, UnsupportedError:
         return None
     return await look_up(client, found.version.id)
 

@@ -5,12 +5,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from dataclasses import field as dataclass_field
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any
 
 import pyarrow as pa
 
 #: An Arrow array. pyarrow has no type annotations.
-Array: TypeAlias = Any
+type Array = Any
 
 
 @dataclass(frozen=True)
@@ -109,7 +109,7 @@ class Map:
         return pa.map_(self.key.type, self.item.type)
 
 
-Shape: TypeAlias = Scalar | Struct | List | Map
+type Shape = Scalar | Struct | List | Map
 
 NULL = Scalar(pa.null())
 BOOLEAN = Scalar(pa.bool_())

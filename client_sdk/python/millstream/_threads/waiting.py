@@ -6,18 +6,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from queue import Empty
-from typing import Generic, TypeVar
 
 from millstream._threads.patching import original, threads_are_greenlets
 
-T = TypeVar("T")
 _OsQueue = original("queue", "SimpleQueue")
 # Every wait of a greenlet has a timer. Without one, gevent may conclude that nothing can wake the
 # greenlet, because it does not know about OS threads. The length is arbitrary.
 _GREENLET_WAIT_S = 60.0
 
 
-class SimpleQueue(Generic[T]):
+class SimpleQueue[T]:
     """Like ``queue.SimpleQueue``, but a greenlet that waits lets the other greenlets run.
 
     ``put`` takes no lock, so signal handlers and finalizers may call it.

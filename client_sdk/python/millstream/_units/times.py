@@ -37,7 +37,7 @@ def _timestamp_ms(text: str, now_ms: int, local: bool, age_sign: str) -> int:
         return now_ms - parse_duration_ms(stripped[1:])
     try:
         return _calendar_ms(stripped, now_ms, None if local else UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(
             f"{text!r} is not a time: write for example {age_sign}30d for 30 days ago, "
             f"{age_sign}365d for a year ago, {age_sign}1h30m, 2026-01-31T12:00, yesterday 14:00, "
@@ -70,8 +70,8 @@ def _calendar_ms(text: str, now_ms: int, zone: tzinfo | None) -> int:
         words = [day.isoformat(), *clock]
     moment = datetime.fromisoformat("T".join(words))
     if moment.tzinfo is None:
-        # Without a zone, ``timestamp`` assumes local time. Unlike ``astimezone`` in Python 3.11, it
-        # moves a time that daylight saving skips forward (PEP 495).
+        # Without a zone, ``timestamp`` assumes local time. It moves a time that daylight saving
+        # skips forward (PEP 495).
         moment = moment.replace(tzinfo=zone)
     return round(moment.timestamp() * 1000)
 
@@ -84,5 +84,5 @@ def _zone(name: str) -> tzinfo | None:
         return UTC
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, OSError):
+    except ZoneInfoNotFoundError, OSError:
         raise ValueError(f"{name} is not a time zone") from None

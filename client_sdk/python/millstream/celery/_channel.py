@@ -4,7 +4,7 @@ import functools
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, ParamSpec, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from amqp.protocol import queue_declare_ok_t
 from kombu.exceptions import ChannelError, OperationalError
@@ -32,8 +32,6 @@ from millstream.celery._records import Outgoing
 from millstream.celery._routing import EXCHANGE_TYPES, Binding
 from millstream.celery._settings import in_celery_terms
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _log = get_logger("millstream.celery")
 # How long closing waits for the last event or reply.
 _CLOSE_TIMEOUT_S = 5.0
@@ -43,7 +41,7 @@ class BrokerConnectionError(Exception):
     """An operation has failed, and it is safe for Kombu to reconnect and try it again."""
 
 
-def _reconnecting(method: Callable[P, T]) -> Callable[P, T]:
+def _reconnecting[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """Raise the SDK's errors as BrokerConnectionError, after which a worker reconnects.
 
     A pooled connection belongs to a caller who has waited long enough. It raises OperationalError,

@@ -7,13 +7,12 @@ every caller waits for it only until its own deadline.
 
 from collections.abc import Callable, Hashable
 from queue import Empty
-from typing import Any, Generic, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from millstream._client.clock import Real
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._threads import BackgroundThread, SimpleQueue
 
-T = TypeVar("T")
 # The SDK notices its own timeouts within a second, and its errors give the better reason.
 _GRACE_S = 1.5
 
@@ -46,7 +45,7 @@ class Deadline(NamedTuple):
         return TimedOutError(text, indeterminate=indeterminate)
 
 
-class Call(Generic[T]):
+class Call[T]:
     """A function that runs in a thread of its own. It continues after its callers have left."""
 
     def __init__(self, function: Callable[[], T]) -> None:
@@ -93,7 +92,7 @@ class SharedCalls:
     def __init__(self) -> None:
         self._running: dict[Hashable, Call[Any]] = {}
 
-    def start(
+    def start[T](
         self, key: Hashable, function: Callable[[], T], then: Callable[[], object] = lambda: None
     ) -> tuple[Call[T], bool]:
         """Return the call with this key, and True if it is new. A new call ends with ``then``."""
@@ -108,7 +107,7 @@ class SharedCalls:
             call.start(finish)
         return call, call is new
 
-    def run(self, key: Hashable, function: Callable[[], T], deadline: Deadline) -> T:
+    def run[T](self, key: Hashable, function: Callable[[], T], deadline: Deadline) -> T:
         """Return the result of the call with this key, or raise TimedOutError at the deadline.
 
         If the call of an earlier caller fails temporarily, this caller uses the rest of its time.

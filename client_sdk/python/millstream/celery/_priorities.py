@@ -32,6 +32,6 @@ def step_of(priority: Any, steps: Sequence[int]) -> int:
     """Return the highest step that does not exceed a priority. An invalid priority counts as 0."""
     try:
         number = max(0, int(priority))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0
     return steps[bisect(steps, number) - 1]

@@ -64,7 +64,7 @@ def seconds_until_due(headers: Mapping[str, Any], now: datetime) -> float | None
         return None
     try:
         due = datetime.fromisoformat(eta)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None  # The worker reports the invalid task.
     if due.tzinfo is None:
         due = due.replace(tzinfo=UTC)  # The worker assumes the same.

@@ -57,7 +57,7 @@ class Topics:
         retained = {**common, "retention.queues": self.settings.namespace}
         try:
             admin.create_topics([NewTopic(topic, 0, configs=retained)])
-        except (InvalidConfigError, UnsupportedError):  # The cluster is too old for the setting.
+        except InvalidConfigError, UnsupportedError:  # The cluster is too old for the setting.
             admin.create_topics([NewTopic(topic, 0, configs=common)])
 
     def forget(self) -> None:

@@ -32,7 +32,7 @@ class Wakeup:
         self._reader.settimeout(timeout)
         try:
             self._reader.recv(4096)
-        except (BlockingIOError, TimeoutError):
+        except BlockingIOError, TimeoutError:
             return False
         return True
 

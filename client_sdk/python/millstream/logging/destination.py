@@ -41,7 +41,7 @@ class Destination:
             if "version" in fields and fields["version"] == _VERSION_WITH_HEADERS:
                 fields = fields["destination"]
             return cls(str(fields["topic"]), tuple(map(str, fields["bootstrap_servers"])))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return None
 
     def _addresses(self) -> set[str]:

@@ -150,7 +150,7 @@ def _object(text: str) -> dict[str, Any]:
     if text.startswith("{") and text.endswith("}"):
         try:
             return dict(json.loads(text))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
     return {}
 

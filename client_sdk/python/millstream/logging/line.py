@@ -135,5 +135,5 @@ def _decode_source(encoded: bytes) -> tuple[bytes, Headers]:
     try:
         key, pairs = json.loads(encoded)
         return key.encode("latin-1"), tuple((name, text.encode("latin-1")) for name, text in pairs)
-    except (ValueError, TypeError, AttributeError):  # The checksum does not cover the key's size.
+    except ValueError, TypeError, AttributeError:  # The checksum does not cover the key's size.
         return b"", ()

@@ -44,7 +44,7 @@ def shorten(line: bytes, bytes_max: int) -> bytes:
         return line
     try:
         fields = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     if not isinstance(fields, dict):
         half = max(1, (bytes_max - len(MARK)) // 2)

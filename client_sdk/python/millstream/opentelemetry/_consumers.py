@@ -72,7 +72,7 @@ def _iterate(iterate: Function) -> Function:
 class _AsyncRecords:
     """An asynchronous generator would be closed too late after a ``break``, and in another task."""
 
-    def __init__(self, consumer: Any, records: AsyncGenerator[ConsumerRecord, None]) -> None:
+    def __init__(self, consumer: Any, records: AsyncGenerator[ConsumerRecord]) -> None:
         self._loop, self._records = _RecordLoop(consumer), records
 
     def __aiter__(self) -> Self:

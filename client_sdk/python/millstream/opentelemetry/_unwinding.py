@@ -35,9 +35,7 @@ class _Watch:
         sys.settrace(self)
 
     def __call__(self, frame: FrameType, event: str, argument: Any) -> None:
-        error = sys.exception()
-        if event == "exception":  # Python 3.11 attaches the traceback only later.
-            error = argument[1].with_traceback(argument[2])
+        error = argument[1] if event == "exception" else sys.exception()
         if error is not None and self._place.has_raised(error):
             self._end(error)
         elif event == "return" and frame is self._frame:

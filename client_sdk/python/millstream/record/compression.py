@@ -4,7 +4,6 @@ gzip is part of Python. The other libraries come with the ``compression`` extra 
 first use; without them the error says what to install.
 """
 
-import sys
 import threading
 import zlib
 from collections.abc import Iterator
@@ -60,14 +59,9 @@ def _cramjam(codec: str) -> Any:
 
 def _zstd() -> Any:
     try:
-        if sys.version_info >= (3, 14):
-            from compression import zstd
-        else:
-            from backports import zstd
+        from compression import zstd
     except ImportError:
-        raise UnsupportedCodecError(
-            "zstd needs an extra package: pip install 'millstream[compression]'"
-        ) from None
+        raise UnsupportedCodecError("this Python was built without zstd") from None
     return zstd
 
 
@@ -138,7 +132,7 @@ def _lz4_frames(data: bytes) -> Iterator[bytes]:
             end += 8 if flags & _LZ4_HAS_CHECKSUM else 4
             yield data[position:end]
             position = end
-    except (StructError, IndexError):
+    except StructError, IndexError:
         position = len(data) + 1
     if position != len(data) or not data:
         raise DecompressionError("lz4: the payload is truncated")

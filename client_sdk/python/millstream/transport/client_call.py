@@ -339,7 +339,7 @@ class ClientCall:
                 for request in requests:
                     await self.write(request)
             await self.done_writing()
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError:
             pass  # the call has finished, and its status has the reason
         except Exception:  # noqa: BLE001 - the application's iterator may raise anything
             _log.exception("the request iterator of a call failed")

@@ -230,8 +230,6 @@ class Connection(asyncio.BufferedProtocol):
         if size > _PART_BYTES_MIN * len(parts):
             self._floods.moved(size)
             transport.writelines(parts)
-            # Before Python 3.12.9 and 3.13.2, only this pauses the protocol after ``writelines``.
-            self._limit_writes(self._bulk_bytes, self._buffered_bytes_max)
         elif parts:
             self._write(b"".join(parts))
         if self.outbox.pending:

@@ -3,9 +3,6 @@
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
-
-_Result = TypeVar("_Result")
 
 
 class SerialThread:
@@ -18,7 +15,7 @@ class SerialThread:
         # cancelled calls.
         self._lock = asyncio.Lock()
 
-    async def run(self, work: Callable[[], _Result]) -> _Result:
+    async def run[Result](self, work: Callable[[], Result]) -> Result:
         """Call ``work`` on the thread, after the work of earlier callers."""
         await self._lock.acquire()
         try:
@@ -34,7 +31,7 @@ class SerialThread:
             running.add_done_callback(self._release)
             del running  # its exception refers to this frame
 
-    def _release(self, finished: asyncio.Future[_Result]) -> None:
+    def _release[Result](self, finished: asyncio.Future[Result]) -> None:
         self._lock.release()
         if not finished.cancelled():
             finished.exception()  # asyncio would log the error of a cancelled caller

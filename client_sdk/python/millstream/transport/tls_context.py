@@ -4,10 +4,10 @@ import ssl
 
 
 def new_context(protocol: int) -> ssl.SSLContext:
-    """Return a context without certificates, which verifies peers alike on every Python version.
+    """Return a context without certificates.
 
-    ``ssl.create_default_context`` does not: from Python 3.13 on, it rejects a CA without a key
-    usage, such as one from a plain ``openssl req -x509``.
+    Unlike ``ssl.create_default_context``, it accepts a CA without a key usage, such as one from a
+    plain ``openssl req -x509``.
     """
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_2

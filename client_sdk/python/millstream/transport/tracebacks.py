@@ -7,12 +7,10 @@ gigabytes have accumulated.
 """
 
 import asyncio
-from typing import Any, TypeVar
-
-_Error = TypeVar("_Error", bound=BaseException)
+from typing import Any
 
 
-def without_tracebacks(error: _Error) -> _Error:
+def without_tracebacks[Error: BaseException](error: Error) -> Error:
     """Remove the tracebacks of an exception and of all that led to it, and return the exception.
     Call this where the error of a request is handled or stored."""
     pending: list[BaseException | None] = [error]

@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import alert_service_pb2 as millstream_dot_v1_dot_alert__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/alert_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/alert_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class AlertServiceStub(object):
+class AlertServiceStub:
     """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
@@ -94,7 +94,7 @@ class AlertServiceStub(object):
                 _registered_method=True)
 
 
-class AlertServiceServicer(object):
+class AlertServiceServicer:
     """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
@@ -238,7 +238,7 @@ def add_AlertServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AlertService(object):
+class AlertService:
     """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change

@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import backup_service_pb2 as millstream_dot_v1_dot_backup__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/backup_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/backup_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class BackupServiceStub(object):
+class BackupServiceStub:
     """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
     cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
     tools should interpret them.
@@ -77,7 +77,7 @@ class BackupServiceStub(object):
                 _registered_method=True)
 
 
-class BackupServiceServicer(object):
+class BackupServiceServicer:
     """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
     cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
     tools should interpret them.
@@ -182,7 +182,7 @@ def add_BackupServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BackupService(object):
+class BackupService:
     """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
     cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
     tools should interpret them.

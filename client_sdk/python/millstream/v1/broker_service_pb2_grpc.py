@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import broker_service_pb2 as millstream_dot_v1_dot_broker__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/broker_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/broker_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class BrokerServiceStub(object):
+class BrokerServiceStub:
     """Writes and reads the partitions' logs.
 
     `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in
@@ -88,7 +88,7 @@ class BrokerServiceStub(object):
                 _registered_method=True)
 
 
-class BrokerServiceServicer(object):
+class BrokerServiceServicer:
     """Writes and reads the partitions' logs.
 
     `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in
@@ -234,7 +234,7 @@ def add_BrokerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BrokerService(object):
+class BrokerService:
     """Writes and reads the partitions' logs.
 
     `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in

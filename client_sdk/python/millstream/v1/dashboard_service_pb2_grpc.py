@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import dashboard_service_pb2 as millstream_dot_v1_dot_dashboard__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/dashboard_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/dashboard_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class DashboardServiceStub(object):
+class DashboardServiceStub:
     """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
@@ -55,7 +55,7 @@ class DashboardServiceStub(object):
                 _registered_method=True)
 
 
-class DashboardServiceServicer(object):
+class DashboardServiceServicer:
     """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
@@ -109,7 +109,7 @@ def add_DashboardServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class DashboardService(object):
+class DashboardService:
     """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to

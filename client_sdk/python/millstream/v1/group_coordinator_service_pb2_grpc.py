@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import group_coordinator_service_pb2 as millstream_dot_v1_dot_group__coordinator__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/group_coordinator_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/group_coordinator_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class GroupCoordinatorServiceStub(object):
+class GroupCoordinatorServiceStub:
     """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
     call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
@@ -102,7 +102,7 @@ class GroupCoordinatorServiceStub(object):
                 _registered_method=True)
 
 
-class GroupCoordinatorServiceServicer(object):
+class GroupCoordinatorServiceServicer:
     """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
     call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
@@ -287,7 +287,7 @@ def add_GroupCoordinatorServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class GroupCoordinatorService(object):
+class GroupCoordinatorService:
     """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
     call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 

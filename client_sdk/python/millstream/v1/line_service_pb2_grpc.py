@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import line_service_pb2 as millstream_dot_v1_dot_line__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/line_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/line_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class LineServiceStub(object):
+class LineServiceStub:
     """Stores log lines. Every broker serves it for all topics.
     """
 
@@ -47,7 +47,7 @@ class LineServiceStub(object):
                 _registered_method=True)
 
 
-class LineServiceServicer(object):
+class LineServiceServicer:
     """Stores log lines. Every broker serves it for all topics.
     """
 
@@ -95,7 +95,7 @@ def add_LineServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LineService(object):
+class LineService:
     """Stores log lines. Every broker serves it for all topics.
     """
 

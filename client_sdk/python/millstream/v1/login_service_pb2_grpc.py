@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import login_service_pb2 as millstream_dot_v1_dot_login__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/login_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/login_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class LoginServiceStub(object):
+class LoginServiceStub:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
     login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
     fail with UNSUPPORTED before that, and on a node without single sign-on.
@@ -59,7 +59,7 @@ class LoginServiceStub(object):
                 _registered_method=True)
 
 
-class LoginServiceServicer(object):
+class LoginServiceServicer:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
     login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
     fail with UNSUPPORTED before that, and on a node without single sign-on.
@@ -124,7 +124,7 @@ def add_LoginServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LoginService(object):
+class LoginService:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
     login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
     fail with UNSUPPORTED before that, and on a node without single sign-on.

@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import loki_query_service_pb2 as millstream_dot_v1_dot_loki__query__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/loki_query_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/loki_query_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class LokiQueryServiceStub(object):
+class LokiQueryServiceStub:
     """Runs LogQL queries. Every broker serves it for all topics.
     """
 
@@ -42,7 +42,7 @@ class LokiQueryServiceStub(object):
                 _registered_method=True)
 
 
-class LokiQueryServiceServicer(object):
+class LokiQueryServiceServicer:
     """Runs LogQL queries. Every broker serves it for all topics.
     """
 
@@ -70,7 +70,7 @@ def add_LokiQueryServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LokiQueryService(object):
+class LokiQueryService:
     """Runs LogQL queries. Every broker serves it for all topics.
     """
 

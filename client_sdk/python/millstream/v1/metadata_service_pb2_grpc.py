@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import metadata_service_pb2 as millstream_dot_v1_dot_metadata__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/metadata_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/metadata_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class MetadataServiceStub(object):
+class MetadataServiceStub:
     """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
     forwards writes unchanged to the active controller.
 
@@ -151,7 +151,7 @@ class MetadataServiceStub(object):
                 _registered_method=True)
 
 
-class MetadataServiceServicer(object):
+class MetadataServiceServicer:
     """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
     forwards writes unchanged to the active controller.
 
@@ -443,7 +443,7 @@ def add_MetadataServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MetadataService(object):
+class MetadataService:
     """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
     forwards writes unchanged to the active controller.
 

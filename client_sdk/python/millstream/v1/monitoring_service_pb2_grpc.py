@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import monitoring_service_pb2 as millstream_dot_v1_dot_monitoring__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/monitoring_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/monitoring_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class MonitoringServiceStub(object):
+class MonitoringServiceStub:
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
     not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
     topics that the request names.
@@ -64,7 +64,7 @@ class MonitoringServiceStub(object):
                 _registered_method=True)
 
 
-class MonitoringServiceServicer(object):
+class MonitoringServiceServicer:
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
     not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
     topics that the request names.
@@ -142,7 +142,7 @@ def add_MonitoringServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MonitoringService(object):
+class MonitoringService:
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
     not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
     topics that the request names.

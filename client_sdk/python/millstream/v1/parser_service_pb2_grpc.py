@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import parser_service_pb2 as millstream_dot_v1_dot_parser__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/parser_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/parser_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ParserServiceStub(object):
+class ParserServiceStub:
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
@@ -60,7 +60,7 @@ class ParserServiceStub(object):
                 _registered_method=True)
 
 
-class ParserServiceServicer(object):
+class ParserServiceServicer:
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
@@ -127,7 +127,7 @@ def add_ParserServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ParserService(object):
+class ParserService:
     """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of

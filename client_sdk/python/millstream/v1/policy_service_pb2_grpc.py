@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import policy_service_pb2 as millstream_dot_v1_dot_policy__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/policy_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/policy_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class PolicyServiceStub(object):
+class PolicyServiceStub:
     """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
@@ -65,7 +65,7 @@ class PolicyServiceStub(object):
                 _registered_method=True)
 
 
-class PolicyServiceServicer(object):
+class PolicyServiceServicer:
     """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
@@ -145,7 +145,7 @@ def add_PolicyServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class PolicyService(object):
+class PolicyService:
     """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs

@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import record_service_pb2 as millstream_dot_v1_dot_record__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/record_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/record_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class RecordServiceStub(object):
+class RecordServiceStub:
     """Shows a record, and sends it again. Every broker serves it, for records in any tier. A coordinator that does not respond does not
     fail a call, but is reported in the response.
     """
@@ -53,7 +53,7 @@ class RecordServiceStub(object):
                 _registered_method=True)
 
 
-class RecordServiceServicer(object):
+class RecordServiceServicer:
     """Shows a record, and sends it again. Every broker serves it, for records in any tier. A coordinator that does not respond does not
     fail a call, but is reported in the response.
     """
@@ -110,7 +110,7 @@ def add_RecordServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class RecordService(object):
+class RecordService:
     """Shows a record, and sends it again. Every broker serves it, for records in any tier. A coordinator that does not respond does not
     fail a call, but is reported in the response.
     """

@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import saved_search_service_pb2 as millstream_dot_v1_dot_saved__search__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/saved_search_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/saved_search_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SavedSearchServiceStub(object):
+class SavedSearchServiceStub:
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
@@ -56,7 +56,7 @@ class SavedSearchServiceStub(object):
                 _registered_method=True)
 
 
-class SavedSearchServiceServicer(object):
+class SavedSearchServiceServicer:
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
@@ -111,7 +111,7 @@ def add_SavedSearchServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SavedSearchService(object):
+class SavedSearchService:
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who

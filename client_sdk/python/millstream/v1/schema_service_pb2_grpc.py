@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import schema_service_pb2 as millstream_dot_v1_dot_schema__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/schema_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/schema_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SchemaServiceStub(object):
+class SchemaServiceStub:
     """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
     Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
 
@@ -97,7 +97,7 @@ class SchemaServiceStub(object):
                 _registered_method=True)
 
 
-class SchemaServiceServicer(object):
+class SchemaServiceServicer:
     """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
     Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
 
@@ -243,7 +243,7 @@ def add_SchemaServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SchemaService(object):
+class SchemaService:
     """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
     Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
 

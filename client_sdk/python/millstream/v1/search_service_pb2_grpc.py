@@ -9,7 +9,7 @@ from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__se
 from millstream.v1 import search_traces_pb2 as millstream_dot_v1_dot_search__traces__pb2
 from millstream.v1 import search_usage_pb2 as millstream_dot_v1_dot_search__usage__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -22,14 +22,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/search_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/search_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SearchServiceStub(object):
+class SearchServiceStub:
     """Finds and counts records. Every broker serves it for all topics.
     """
 
@@ -66,7 +66,7 @@ class SearchServiceStub(object):
                 _registered_method=True)
 
 
-class SearchServiceServicer(object):
+class SearchServiceServicer:
     """Finds and counts records. Every broker serves it for all topics.
     """
 
@@ -152,7 +152,7 @@ def add_SearchServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SearchService(object):
+class SearchService:
     """Finds and counts records. Every broker serves it for all topics.
     """
 

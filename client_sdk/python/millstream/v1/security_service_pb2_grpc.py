@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import security_service_pb2 as millstream_dot_v1_dot_security__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/security_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/security_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SecurityServiceStub(object):
+class SecurityServiceStub:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
     the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
     be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
@@ -114,7 +114,7 @@ class SecurityServiceStub(object):
                 _registered_method=True)
 
 
-class SecurityServiceServicer(object):
+class SecurityServiceServicer:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
     the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
     be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
@@ -315,7 +315,7 @@ def add_SecurityServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SecurityService(object):
+class SecurityService:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
     the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
     be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.

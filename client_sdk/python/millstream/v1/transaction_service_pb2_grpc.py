@@ -5,7 +5,7 @@ import warnings
 
 from millstream.v1 import transaction_service_pb2 as millstream_dot_v1_dot_transaction__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream/v1/transaction_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream/v1/transaction_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class TransactionServiceStub(object):
+class TransactionServiceStub:
     """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
     the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
 
@@ -81,7 +81,7 @@ class TransactionServiceStub(object):
                 _registered_method=True)
 
 
-class TransactionServiceServicer(object):
+class TransactionServiceServicer:
     """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
     the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
 
@@ -196,7 +196,7 @@ def add_TransactionServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class TransactionService(object):
+class TransactionService:
     """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
     the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
 

@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import broker_erasure_service_pb2 as millstream__server_dot_v1_dot_broker__erasure__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/broker_erasure_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/broker_erasure_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class BrokerErasureServiceStub(object):
+class BrokerErasureServiceStub:
     """Served by every broker, to other nodes of the cluster only.
     """
 
@@ -67,7 +67,7 @@ class BrokerErasureServiceStub(object):
                 _registered_method=True)
 
 
-class BrokerErasureServiceServicer(object):
+class BrokerErasureServiceServicer:
     """Served by every broker, to other nodes of the cluster only.
     """
 
@@ -154,7 +154,7 @@ def add_BrokerErasureServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BrokerErasureService(object):
+class BrokerErasureService:
     """Served by every broker, to other nodes of the cluster only.
     """
 

@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import capture_service_pb2 as millstream__server_dot_v1_dot_capture__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/capture_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/capture_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class CaptureServiceStub(object):
+class CaptureServiceStub:
     """Served by every broker, to nodes of the cluster only.
     """
 
@@ -47,7 +47,7 @@ class CaptureServiceStub(object):
                 _registered_method=True)
 
 
-class CaptureServiceServicer(object):
+class CaptureServiceServicer:
     """Served by every broker, to nodes of the cluster only.
     """
 
@@ -86,7 +86,7 @@ def add_CaptureServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class CaptureService(object):
+class CaptureService:
     """Served by every broker, to nodes of the cluster only.
     """
 

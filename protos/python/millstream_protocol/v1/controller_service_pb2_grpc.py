@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import controller_service_pb2 as millstream__server_dot_v1_dot_controller__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/controller_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/controller_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ControllerServiceStub(object):
+class ControllerServiceStub:
     """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
     is known, the error's metadata names it in `leader_id` and `leader_address`.
     """
@@ -68,7 +68,7 @@ class ControllerServiceStub(object):
                 _registered_method=True)
 
 
-class ControllerServiceServicer(object):
+class ControllerServiceServicer:
     """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
     is known, the error's metadata names it in `leader_id` and `leader_address`.
     """
@@ -160,7 +160,7 @@ def add_ControllerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ControllerService(object):
+class ControllerService:
     """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
     is known, the error's metadata names it in `leader_id` and `leader_address`.
     """

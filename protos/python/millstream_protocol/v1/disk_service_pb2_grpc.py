@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import disk_service_pb2 as millstream__server_dot_v1_dot_disk__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/disk_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/disk_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class DiskServiceStub(object):
+class DiskServiceStub:
     """Served by every broker, to other nodes of the cluster only.
     """
 
@@ -47,7 +47,7 @@ class DiskServiceStub(object):
                 _registered_method=True)
 
 
-class DiskServiceServicer(object):
+class DiskServiceServicer:
     """Served by every broker, to other nodes of the cluster only.
     """
 
@@ -87,7 +87,7 @@ def add_DiskServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class DiskService(object):
+class DiskService:
     """Served by every broker, to other nodes of the cluster only.
     """
 

@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import partition_search_service_pb2 as millstream__server_dot_v1_dot_partition__search__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/partition_search_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/partition_search_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class PartitionSearchServiceStub(object):
+class PartitionSearchServiceStub:
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
 
@@ -50,7 +50,7 @@ class PartitionSearchServiceStub(object):
                 _registered_method=True)
 
 
-class PartitionSearchServiceServicer(object):
+class PartitionSearchServiceServicer:
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
 
@@ -92,7 +92,7 @@ def add_PartitionSearchServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class PartitionSearchService(object):
+class PartitionSearchService:
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
 

@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import raft_pb2 as millstream__server_dot_v1_dot_raft__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/raft_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/raft_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class RaftServiceStub(object):
+class RaftServiceStub:
     """Served by every metadata node, for the other metadata nodes only.
     """
 
@@ -42,7 +42,7 @@ class RaftServiceStub(object):
                 _registered_method=True)
 
 
-class RaftServiceServicer(object):
+class RaftServiceServicer:
     """Served by every metadata node, for the other metadata nodes only.
     """
 
@@ -74,7 +74,7 @@ def add_RaftServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class RaftService(object):
+class RaftService:
     """Served by every metadata node, for the other metadata nodes only.
     """
 

@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import reader_service_pb2 as millstream__server_dot_v1_dot_reader__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/reader_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/reader_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ReaderServiceStub(object):
+class ReaderServiceStub:
     """Served by every coordinator, to other nodes of the cluster only.
     """
 
@@ -42,7 +42,7 @@ class ReaderServiceStub(object):
                 _registered_method=True)
 
 
-class ReaderServiceServicer(object):
+class ReaderServiceServicer:
     """Served by every coordinator, to other nodes of the cluster only.
     """
 
@@ -69,7 +69,7 @@ def add_ReaderServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ReaderService(object):
+class ReaderService:
     """Served by every coordinator, to other nodes of the cluster only.
     """
 

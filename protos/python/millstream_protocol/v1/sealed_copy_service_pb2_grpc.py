@@ -5,7 +5,7 @@ import warnings
 
 from millstream_protocol.v1 import sealed_copy_service_pb2 as millstream__server_dot_v1_dot_sealed__copy__service__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/sealed_copy_service_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/sealed_copy_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SealedCopyServiceStub(object):
+class SealedCopyServiceStub:
     """Served by every broker, to other brokers of the cluster only. Both calls fail unless the broker leads the partition in the given
     leader epoch.
     """
@@ -48,7 +48,7 @@ class SealedCopyServiceStub(object):
                 _registered_method=True)
 
 
-class SealedCopyServiceServicer(object):
+class SealedCopyServiceServicer:
     """Served by every broker, to other brokers of the cluster only. Both calls fail unless the broker leads the partition in the given
     leader epoch.
     """
@@ -89,7 +89,7 @@ def add_SealedCopyServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SealedCopyService(object):
+class SealedCopyService:
     """Served by every broker, to other brokers of the cluster only. Both calls fail unless the broker leads the partition in the given
     leader epoch.
     """

@@ -6,7 +6,7 @@ import warnings
 from millstream.v1 import transaction_service_pb2 as millstream_dot_v1_dot_transaction__service__pb2
 from millstream_protocol.v1 import transaction_services_pb2 as millstream__server_dot_v1_dot_transaction__services__pb2
 
-GRPC_GENERATED_VERSION = '1.75.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -19,14 +19,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in millstream_server/v1/transaction_services_pb2_grpc.py depends on'
+        + ' but the generated code in millstream_server/v1/transaction_services_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class TransactionCoordinatorServiceStub(object):
+class TransactionCoordinatorServiceStub:
     """Served by every coordinator, to nodes of the cluster only. The calling node has checked the client's permissions. A coordinator
     that does not own the shard of the transactional id fails the call with NOT_COORDINATOR or COORDINATOR_LOADING.
     """
@@ -84,7 +84,7 @@ class TransactionCoordinatorServiceStub(object):
                 _registered_method=True)
 
 
-class TransactionCoordinatorServiceServicer(object):
+class TransactionCoordinatorServiceServicer:
     """Served by every coordinator, to nodes of the cluster only. The calling node has checked the client's permissions. A coordinator
     that does not own the shard of the transactional id fails the call with NOT_COORDINATOR or COORDINATOR_LOADING.
     """
@@ -208,7 +208,7 @@ def add_TransactionCoordinatorServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class TransactionCoordinatorService(object):
+class TransactionCoordinatorService:
     """Served by every coordinator, to nodes of the cluster only. The calling node has checked the client's permissions. A coordinator
     that does not own the shard of the transactional id fails the call with NOT_COORDINATOR or COORDINATOR_LOADING.
     """
@@ -457,7 +457,7 @@ class TransactionCoordinatorService(object):
             _registered_method=True)
 
 
-class MarkerServiceStub(object):
+class MarkerServiceStub:
     """Served by every broker, to nodes of the cluster only.
     """
 
@@ -479,7 +479,7 @@ class MarkerServiceStub(object):
                 _registered_method=True)
 
 
-class MarkerServiceServicer(object):
+class MarkerServiceServicer:
     """Served by every broker, to nodes of the cluster only.
     """
 
@@ -518,7 +518,7 @@ def add_MarkerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MarkerService(object):
+class MarkerService:
     """Served by every broker, to nodes of the cluster only.
     """
 
@@ -577,7 +577,7 @@ class MarkerService(object):
             _registered_method=True)
 
 
-class PendingOffsetsServiceStub(object):
+class PendingOffsetsServiceStub:
     """Served by every coordinator, to nodes of the cluster only.
     """
 
@@ -594,7 +594,7 @@ class PendingOffsetsServiceStub(object):
                 _registered_method=True)
 
 
-class PendingOffsetsServiceServicer(object):
+class PendingOffsetsServiceServicer:
     """Served by every coordinator, to nodes of the cluster only.
     """
 
@@ -622,7 +622,7 @@ def add_PendingOffsetsServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class PendingOffsetsService(object):
+class PendingOffsetsService:
     """Served by every coordinator, to nodes of the cluster only.
     """
 

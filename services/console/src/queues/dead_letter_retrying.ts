@@ -59,7 +59,7 @@ async function* portions(queue: Queue, { source, limit }: Scope, signal?: AbortS
   let left = limit;
   for (const { backlog, partition, start, stop } of await unsentOffsets(queue, signal)) {
     const selection = new Selection(queue.groupId, backlog, partition, source);
-    for (let offset = start; offset < stop; ) {
+    for (let offset = start; offset < stop;) {
       const request = {
         topic: backlog.topic,
         partitions: [partition],

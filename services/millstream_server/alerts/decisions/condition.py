@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct, msgpack
 
@@ -16,7 +16,6 @@ from millstream_server.search.standing.windows.model import Key, LineRef, QueryW
 GROUPS_MAX = 5_000
 _TABLE_BYTES_MAX = 2 * 1024 * 1024
 _TEMPORARY = frozenset({"loading", "behind", "unavailable", "transaction"})
-_Value = TypeVar("_Value")
 
 
 class RuleValues(Protocol):
@@ -139,7 +138,7 @@ def update_samples(values: RuleValues, alert: Alert, window: QueryWindow, key: K
         alert.samples = tuple(values.newest_lines(window, key))
 
 
-def fitting(stored: Mapping[Key, _Value], new: Mapping[Key, _Value]) -> dict[Key, _Value]:
+def fitting[Value](stored: Mapping[Key, Value], new: Mapping[Key, Value]) -> dict[Key, Value]:
     """Return the new entries for which a table of the rule's state has space."""
     free_bytes = _TABLE_BYTES_MAX - len(msgpack.encode(stored)) if new else 0
     fitted = {}

@@ -29,7 +29,7 @@ def error_text(body: bytes, destination: Destination) -> str:
     try:
         document = msgspec.json.decode(body, type=dict[str, object])
         text = _error_in(document)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return ""
     secret = {piece for each in _secrets(destination) for piece in _pieces(each)}
     words = filter(None, (UNSAFE.sub("", word) for word in text.split()))

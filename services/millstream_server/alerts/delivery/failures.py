@@ -111,5 +111,5 @@ def _retry_after_ms(header: str, now_ms: int) -> float:
     try:
         date = parsedate_to_datetime(header)
         return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000 - now_ms
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0

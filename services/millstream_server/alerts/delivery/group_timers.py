@@ -42,7 +42,7 @@ def timers_of(status: bytes) -> GroupTimers:
     defaults = GroupTimers()
     try:
         config = msgspec.json.decode(status, type=_Status).config.original
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return defaults
     return GroupTimers(
         _longest_ms(config, "group_wait", defaults.wait_ms),

@@ -5,7 +5,6 @@ import ssl
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -27,8 +26,6 @@ _TIMEOUT_S = 20.0
 #: Firings wait while the status of their Alertmanager is read.
 _STATUS_TIMEOUT_S = 3.0
 _STATUS_BYTES_MAX = 4 * 1024 * 1024
-
-_Result = TypeVar("_Result")
 
 
 class NotificationSender:
@@ -161,9 +158,9 @@ class NotificationSender:
         return context
 
 
-async def _in_own_thread(work: Callable[[], _Result]) -> _Result | DeliveryFailure:
+async def _in_own_thread[Result](work: Callable[[], Result]) -> Result | DeliveryFailure:
     """In a pool, dead destinations would delay the others, and the node's exit."""
-    result: Future[_Result | DeliveryFailure] = Future()
+    result: Future[Result | DeliveryFailure] = Future()
 
     def run() -> None:
         if result.set_running_or_notify_cancel():

@@ -124,7 +124,7 @@ class DeadLetterReader:
                     call = self._context.own_broker().Subscribe(request, timeout=_TIMEOUT_S)
                     async for response in call:
                         found.update(filter(None, map(_origin, response.records)))
-            except (grpc.RpcError, ServiceError):
+            except grpc.RpcError, ServiceError:
                 del self._next_offsets[key]
                 return
         for origin, count in found.items():

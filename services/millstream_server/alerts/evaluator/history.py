@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream.v1.alert_service_pb2 import AlertEvent
 from millstream_metadata.image import ALERT_HISTORY_TOPIC
@@ -15,7 +15,6 @@ from millstream_server.runtime.rpc.forwarding import forward
 #: The number of lines in one request or response.
 PAGE_LINES = 200
 _TIMEOUT_S = 10.0
-_Response = TypeVar("_Response")
 
 
 class AlertHistory:
@@ -67,13 +66,13 @@ class AlertHistory:
         lines = (record.value for record in records if record.timestamp_ms >= request.since_ms)
         return pb.ReadHistoryResponse(lines=lines, start_offset=page.start)
 
-    async def _call(
-        self, method: str, serve: Callable[[Any], Awaitable[_Response]], request: Any
-    ) -> _Response:
+    async def _call[Response](
+        self, method: str, serve: Callable[[Any], Awaitable[Response]], request: Any
+    ) -> Response:
         context = self._context
         leader_id = context.leader_of(ALERT_HISTORY_TOPIC)
         if leader_id == context.identity.node_id:
             return await serve(request)
         remote = getattr(context.stub(context.cluster.image, leader_id), method)
-        call: Awaitable[_Response] = forward(remote, request, None, _TIMEOUT_S)
+        call: Awaitable[Response] = forward(remote, request, None, _TIMEOUT_S)
         return await unless_fenced(call, leader_id, lambda: context.cluster.image)

@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import cache, partial
-from typing import TypeVar
 
 import structlog
 
@@ -42,7 +41,6 @@ from millstream_server.search.standing.windows.model import WindowGap
 _log = structlog.get_logger()
 _CONSUMER_TICKS = 2
 _HEALTH_TICKS = 6
-_Value = TypeVar("_Value")
 
 
 class ClusterObserver:
@@ -154,9 +152,9 @@ class ClusterObserver:
                 self._evaluate(machine, reading_of, now_ms)
             await asyncio.sleep(0)
 
-    def _selected(
-        self, rule: EvaluatedRule, caller: Caller, by_consumer: Mapping[ConsumerKey, _Value]
-    ) -> dict[ConsumerKey, _Value]:
+    def _selected[Value](
+        self, rule: EvaluatedRule, caller: Caller, by_consumer: Mapping[ConsumerKey, Value]
+    ) -> dict[ConsumerKey, Value]:
         """Return the entries that a rule selects and that its owner may describe."""
         scope = Scope(rule.topics or [ALL_TOPICS], self._context.search.log_topics, caller.access)
         selects_group = group_matcher(rule.group_ids)
@@ -261,5 +259,5 @@ class ClusterObserver:
         return caller
 
 
-async def _just(value: _Value) -> _Value:
+async def _just[Value](value: Value) -> Value:
     return value

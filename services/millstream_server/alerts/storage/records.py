@@ -4,8 +4,6 @@ A key is ``rule/ID``, ``event/NUMBER``, ``checkpoint`` or ``fence``. A value is 
 format's version, followed by MessagePack. ``erasure_notes`` describes one more kind of record.
 """
 
-from typing import TypeVar
-
 import msgspec
 
 from millstream_protocol.errors import Reason, ServiceError
@@ -19,7 +17,6 @@ FENCE = b"fence"
 
 #: A key and a value. A tombstone has no value.
 StateRecord = tuple[bytes, bytes | None]
-_Value = TypeVar("_Value")
 
 
 class EvaluationCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -38,7 +35,7 @@ def encode(value: msgspec.Struct) -> bytes:
     return bytes([VERSION]) + msgspec.msgpack.encode(value)
 
 
-def decode(data: bytes, kind: type[_Value]) -> _Value:
+def decode[Value](data: bytes, kind: type[Value]) -> Value:
     """Decode the value of a record. Raises ServiceError."""
     if data[:1] != bytes([VERSION]):
         raise ServiceError(Reason.UNSUPPORTED, "a record has a newer format; upgrade the broker")

@@ -1,7 +1,7 @@
 """Encodes and decodes chunks. This takes milliseconds, so it must not run on an event loop."""
 
-import sys
 from collections.abc import Iterator, Sequence
+from compression import zstd
 
 from millstream.record import BatchHeader, CorruptBatchError, decompress, parse_header, verify_batch
 from millstream.record.batch import iterate_frames
@@ -9,11 +9,6 @@ from millstream.record.compression import ZSTD, DecompressionError
 from millstream_server.archive.backup_objects.manifest import BackupChunk
 from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.runtime.system.gil import in_slices
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 
 def encode_chunk(pieces: Sequence[bytes]) -> bytes:

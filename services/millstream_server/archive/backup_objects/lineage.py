@@ -60,7 +60,7 @@ def summarize(root: str, point: BackupPoint) -> BackupCandidate:
     try:
         origin = decode_image(point.metadata).backups.origin
         is_incomplete = bool(stale_partitions(point))
-    except (CorruptImageError, NewerMetadataError):
+    except CorruptImageError, NewerMetadataError:
         origin = None
         is_incomplete = False
     return BackupCandidate(

@@ -24,7 +24,6 @@ from millstream_server.archive.manifests.format import (
 from millstream_server.archive.manifests.loader import ManifestLoader, between, decoding
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.snapshot import ProducerSnapshot
@@ -35,7 +34,7 @@ _DOWNLOAD_BYTES = 4 * 1024 * 1024
 class Offload(Protocol):
     """Runs a blocking job outside of the event loop."""
 
-    def __call__(self, job: Callable[[], T], /) -> Awaitable[T]:
+    def __call__[T](self, job: Callable[[], T], /) -> Awaitable[T]:
         """Return the job's result, or raise its exception."""
 
 

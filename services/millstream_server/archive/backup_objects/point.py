@@ -122,7 +122,7 @@ class BackupPoint(StoredDocument, frozen=True, kw_only=True):
         """Return the time of the cut with the clock's jumps. Unreadable metadata has none."""
         try:
             return Timeline(self.cut_ms, decode_image(self.metadata).clock.jumps)
-        except (CorruptImageError, NewerMetadataError):
+        except CorruptImageError, NewerMetadataError:
             return Timeline(self.cut_ms)
 
     def partitions(self, root: str) -> Iterator[tuple[PartitionFolder, PartitionBackup]]:

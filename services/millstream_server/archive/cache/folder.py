@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import cast
 
-from millstream_server.runtime.system.interfaces import Executor, Files, T
+from millstream_server.runtime.system.interfaces import Executor, Files
 from millstream_server.storage.sealed.cached import CachedExtent, checksums_of
 
 # The name of the folder, in the log directory.
@@ -50,7 +50,7 @@ class CacheFolder:
             raise
         return CachedExtent(position, position + len(data), path, checksums_of(bytes(data)))
 
-    async def _run(self, job: Callable[[], T]) -> T:
+    async def _run[T](self, job: Callable[[], T]) -> T:
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
         def done(result: T | None, error: BaseException | None) -> None:

@@ -8,7 +8,7 @@ if it is safe both to ignore them and to drop them.
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import google_crc32c
 from msgspec import DecodeError, Meta, Struct, json
@@ -158,9 +158,6 @@ class _AbortedDocument(StoredDocument, frozen=True, kw_only=True):
     transactions: tuple[AbortedTransaction, ...]
 
 
-_Decoded = TypeVar("_Decoded", bound=StoredDocument)
-
-
 def encode(document: StoredDocument) -> bytes:
     """Return a document as one line of JSON."""
     return json.encode(document)
@@ -200,7 +197,7 @@ def decode_aborted(data: bytes) -> tuple[AbortedTransaction, ...]:
     return decode(data, _AbortedDocument).transactions
 
 
-def decode(data: bytes, kind: type[_Decoded]) -> _Decoded:
+def decode[Decoded: StoredDocument](data: bytes, kind: type[Decoded]) -> Decoded:
     """Parse a document. Raises CorruptManifestError and NewerFormatError."""
     try:
         version = json.decode(data, type=StoredDocument).format_version

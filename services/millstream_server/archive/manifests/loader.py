@@ -6,7 +6,7 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import attrgetter
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Struct
 
@@ -34,9 +34,6 @@ from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.errors import NewerFormatError
-
-_Decoded = TypeVar("_Decoded")
-_Span = TypeVar("_Span", bound=ManifestSpan)
 
 
 class _Download(Struct):
@@ -128,15 +125,15 @@ class ManifestLoader:
         self.keep(folder.key(revision.head.name), revision.head, revision.pointer.head_bytes)
         return revision
 
-    async def load(
-        self, folder: PartitionFolder, ref: ObjectRef, decode: Callable[[bytes], _Decoded]
-    ) -> _Decoded:
+    async def load[Decoded](
+        self, folder: PartitionFolder, ref: ObjectRef, decode: Callable[[bytes], Decoded]
+    ) -> Decoded:
         """Return a verified and decoded object. Concurrent calls share one download."""
         key = folder.key(ref.name)
         if key in self._cached:
             self._cached.move_to_end(key)
             decoded, _ = self._cached[key]
-            return cast(_Decoded, decoded)
+            return cast(Decoded, decoded)
         download = self._downloads.get(key)
         if download is None:
             task = asyncio.create_task(self._download(key, ref, decode))
@@ -144,7 +141,7 @@ class ManifestLoader:
             self._downloads[key] = download
         download.waiter_count += 1
         try:
-            return cast(_Decoded, await asyncio.shield(download.task))
+            return cast(Decoded, await asyncio.shield(download.task))
         finally:
             download.waiter_count -= 1
             if not download.waiter_count or download.task.done():
@@ -152,9 +149,9 @@ class ManifestLoader:
                 if self._downloads.get(key) is download:
                     del self._downloads[key]
 
-    async def _download(
-        self, key: str, ref: ObjectRef, decode: Callable[[bytes], _Decoded]
-    ) -> _Decoded:
+    async def _download[Decoded](
+        self, key: str, ref: ObjectRef, decode: Callable[[bytes], Decoded]
+    ) -> Decoded:
         data = await self._store.get(key)
         with decoding(self._store, key):
             ref.verify(data)
@@ -185,7 +182,9 @@ def decoding(store: ObjectStore, key: str) -> Iterator[None]:
         raise StoreError(StoreErrorCause.FAILED, f"{key} in {store.url}: {error}") from None
 
 
-def between(spans: Sequence[_Span], start_offset: int, end_offset: int) -> Iterator[_Span]:
+def between[Span: ManifestSpan](
+    spans: Sequence[Span], start_offset: int, end_offset: int
+) -> Iterator[Span]:
     """Yield the sorted spans that overlap a range of offsets."""
     for span in spans[bisect_right(spans, start_offset, key=attrgetter("end_offset")) :]:
         if max(span.base_offset, start_offset) >= end_offset:

@@ -31,7 +31,6 @@ from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.version_listing import UnsupportedListingError, VersionListing
 from millstream_server.archive.store.workarounds import RequestKind, Workaround
 from millstream_server.runtime.system.gil import in_slices
-from millstream_server.runtime.system.interfaces import T
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
@@ -150,7 +149,7 @@ class BucketStore(ObjectStore):
 
         return await self._search_versions(search)
 
-    async def _search_versions(self, search: Callable[[VersionListing], T]) -> T | None:
+    async def _search_versions[T](self, search: Callable[[VersionListing], T]) -> T | None:
         listing = self._clients.version_listing()
         if listing is None:
             return None

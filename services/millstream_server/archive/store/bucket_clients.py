@@ -20,7 +20,6 @@ from millstream_server.archive.store.workarounds import (
     config_with,
     next_workaround,
 )
-from millstream_server.runtime.system.interfaces import T
 
 ObstoreClient = S3Store | GCSStore | AzureStore
 # An upload of up to this size is one request.
@@ -73,7 +72,7 @@ class BucketClients:
     def _can_sign(self) -> bool:
         return self._location.scheme == "s3" and "access_key_id" in self._config
 
-    async def send(
+    async def send[T](
         self,
         request: RequestKind,
         attempt: Callable[[ObstoreClient, frozenset[Workaround]], Awaitable[T]],

@@ -26,7 +26,6 @@ from millstream_server.archive.store.errors import MissingObjectError, StoreErro
 from millstream_server.archive.store.interface import ListedObject, ObjectStore
 from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.runtime.system.platform import sync_all
 from millstream_server.runtime.system.production import SystemFile
 
@@ -120,7 +119,7 @@ class FolderStore(ObjectStore):
         finally:
             cancelled.set()
 
-    async def _use_object(self, key: str, use: Callable[[SystemFile], T]) -> T:
+    async def _use_object[T](self, key: str, use: Callable[[SystemFile], T]) -> T:
         def job(root: int) -> T:
             with contextlib.suppress(*_MISSING), _opened(key, os.O_RDONLY, root) as descriptor:
                 if stat.S_ISREG(os.fstat(descriptor).st_mode):
@@ -129,7 +128,7 @@ class FolderStore(ObjectStore):
 
         return await self._run(self._readers, job, needs_marker=key != self.marker_key, about=key)
 
-    async def _run(
+    async def _run[T](
         self,
         threads: StoreThreads,
         job: Callable[[int], T],

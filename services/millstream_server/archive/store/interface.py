@@ -11,7 +11,6 @@ from msgspec import Struct
 from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.source import FilePart, UploadedPart, UploadSource
 from millstream_server.runtime.system.backoff import Backoff
-from millstream_server.runtime.system.interfaces import T
 
 TIMEOUT_MS = 20_000
 # How long a request waits for a busy server. A broker soon reports the cause, and retries its work
@@ -213,7 +212,7 @@ class ObjectStore(ABC):
             await self._perform("put", key, partial(self._write, key, source), source.size)
         self.counters.uploaded_bytes += source.size
 
-    async def _perform(
+    async def _perform[T](
         self,
         operation: str,
         key: str,

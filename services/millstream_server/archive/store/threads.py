@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable
 
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.runtime.system.production import ThreadExecutor
 
 
@@ -20,7 +19,7 @@ class StoreThreads:
         self._idle: list[ThreadExecutor] = []
         self._is_closed = False
 
-    async def run(self, job: Callable[[], T]) -> T:
+    async def run[T](self, job: Callable[[], T]) -> T:
         """Return the job's result, or raise its exception."""
         loop = asyncio.get_running_loop()
         await self._slots.acquire()

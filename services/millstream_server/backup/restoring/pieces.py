@@ -1,18 +1,18 @@
 """Splits a large change of the metadata into several."""
 
 from collections.abc import Iterator, MutableSequence
-from typing import TypeVar
 
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreOrigin
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, ChangeSecurity
 from millstream_protocol.v1.schema_record_pb2 import ChangeSchemas
 
-_Change = TypeVar("_Change", ChangeCatalog, ChangeSchemas, ChangeSecurity, RestoreOrigin)
 # Far below the size limit of a Raft entry.
 _PIECE_BYTES = 256 * 1024
 
 
-def pieces_of(change: _Change) -> Iterator[_Change]:
+def pieces_of[Change: (ChangeCatalog, ChangeSchemas, ChangeSecurity, RestoreOrigin)](
+    change: Change,
+) -> Iterator[Change]:
     """Split the items of a change into changes that each fit into a Raft entry, in the order of
     their fields. A large item is alone in its piece, because it may nearly fill an entry."""
     piece = type(change)()

@@ -2,13 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
 _CONCURRENT_PARTITIONS = 6
-_Item = TypeVar("_Item")
 
 
-async def for_each(items: Iterable[_Item], work: Callable[[_Item], Awaitable[None]]) -> None:
+async def for_each[Item](items: Iterable[Item], work: Callable[[Item], Awaitable[None]]) -> None:
     """Work on a few items at a time, and raise the first failure."""
     waiting = iter(items)
 

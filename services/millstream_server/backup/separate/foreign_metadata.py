@@ -26,7 +26,7 @@ def has_foreign_erasure(point: BackupPoint, cut: Cut) -> bool:
     would skip the cluster's own erasure with that number."""
     try:
         erasures = decode_image(point.metadata).backups.erasures
-    except (CorruptImageError, NewerMetadataError):
+    except CorruptImageError, NewerMetadataError:
         erasures = {}
     ids = tuple(erasure.erasure_id for erasure in erasures.values())
     if cut.erasure_ids is None:

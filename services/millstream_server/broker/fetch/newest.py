@@ -2,12 +2,11 @@
 
 import heapq
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def newest(partitions: Iterable[Sequence[T]], count: int, time_of: Callable[[T], int]) -> list[T]:
+def newest[T](
+    partitions: Iterable[Sequence[T]], count: int, time_of: Callable[[T], int]
+) -> list[T]:
     """Return the newest ``count`` records, oldest first, given the last records of each partition.
 
     Records are taken one by one from the ends of the partitions. So within a partition, omitted

@@ -46,7 +46,7 @@ class SubscribeHandler:
 
     async def subscribe(
         self, request: pb.SubscribeRequest, caller: Caller
-    ) -> AsyncGenerator[pb.SubscribeResponse, None]:
+    ) -> AsyncGenerator[pb.SubscribeResponse]:
         """Yield the records in response messages. Raises ServiceError."""
         grpc_isolation(request.isolation_level)  # An older leader would not check it.
         for name in ("start", "stop"):
@@ -137,7 +137,7 @@ class SubscribeHandler:
         numbers: Iterable[int],
         request: pb.SubscribeRequest,
         caller: Caller,
-    ) -> AsyncGenerator[Read, None]:
+    ) -> AsyncGenerator[Read]:
         """Yield the records of these partitions as they arrive from this broker or other leaders.
         An empty list means that a source has started. Return when all sources have finished, and
         raise if one fails."""

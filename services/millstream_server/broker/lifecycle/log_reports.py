@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -18,7 +18,6 @@ _FIRST_RETRY_MS = 100
 _RETRY_MS_MAX = 2_000
 
 Key = tuple[bytes, int]
-Report = TypeVar("Report")
 
 
 class LogEnd(NamedTuple):
@@ -143,7 +142,7 @@ class LogReports:
         _forget(self._recovered, sent)
 
 
-def _forget(waiting: dict[Key, Report], sent: Mapping[Key, Report]) -> None:
+def _forget[Report](waiting: dict[Key, Report], sent: Mapping[Key, Report]) -> None:
     for key, report in sent.items():
         if waiting.get(key) == report:
             del waiting[key]

@@ -86,7 +86,7 @@ class CompactionScheduler:
             candidates.remove(replica)
             try:
                 await self._compact(replica, plan, now)
-            except (LogGoneError, LogChangedError):
+            except LogGoneError, LogChangedError:
                 continue  # retry in the next pass
             except StorageError as error:
                 _log.warning(

@@ -72,7 +72,7 @@ class Scrub:
                     return  # the log was truncated; the next pass verifies all of it
                 offset = log.local_start_offset  # records were deleted meanwhile
                 continue
-            except (LogGoneError, ServiceError):
+            except LogGoneError, ServiceError:
                 return  # the log was deleted, or the broker is stopping
             except StorageError as error:
                 _log.warning(

@@ -335,7 +335,7 @@ class MonitoringServicer:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 return (await self._plane.describe_quorum()).quorum
-        except (ServiceError, TimeoutError):
+        except ServiceError, TimeoutError:
             return DescribeQuorumResponse()  # which the rules report as a quorum without a leader
 
     async def _collect_broker_usage(self) -> pb.DescribeBrokerUsageResponse:

@@ -160,7 +160,7 @@ def passes_quickly(
             data = kafka_batches.records_of(data, header, bytes_max)
             start = 0
         return _is_plain(data, start, header, record_bytes_max, _QUICK_HEADERS)
-    except (CorruptRecordsError, DecompressionError):
+    except CorruptRecordsError, DecompressionError:
         return False
 
 

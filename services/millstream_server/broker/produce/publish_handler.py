@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from random import Random
-from typing import TypeVar, cast
+from typing import cast
 from zlib import crc32
 
 from millstream.record.batch import SEQUENCE_MODULUS
@@ -33,8 +33,6 @@ from millstream_server.runtime.transport.client_tasks import results_of
 
 _ACKS = frozenset(pb.Acks.values())
 _DURABILITY_MAX = max(pb.Durability.values())
-
-_Result = TypeVar("_Result")
 
 
 def key_of(record: pb.PublishRecord) -> bytes | None:
@@ -260,13 +258,13 @@ class PublishHandler:
 
         return await self._once_leader_is_ready(topic, send, may_wait=not request.forwarded)
 
-    async def _once_leader_is_ready(
+    async def _once_leader_is_ready[Result](
         self,
         topic: TopicState,
-        send: Callable[[TopicState], Awaitable[_Result]],
+        send: Callable[[TopicState], Awaitable[Result]],
         *,
         may_wait: bool = True,
-    ) -> _Result:
+    ) -> Result:
         """Call ``send`` with the topic. If the leader is still being elected or is opening its
         log, retry for a limited time with the topic's newest state."""
         end_ms = self._clock.monotonic_ms() + self._config.leader_wait_ms

@@ -6,12 +6,11 @@ one or two delays, for all partitions at once.
 
 import asyncio
 from collections.abc import Callable
-from typing import Generic
 
-from millstream_server.broker.pushing.push_queue import P
+from millstream_server.broker.pushing.push_queue import PushedPartition
 
 
-class PendingProgress(Generic[P]):
+class PendingProgress[P: PushedPartition]:
     """The partitions whose offsets have changed since they were last sent to one peer. All methods
     run on the event loop."""
 

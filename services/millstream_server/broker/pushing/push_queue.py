@@ -13,7 +13,6 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain
-from typing import Generic, TypeVar
 
 from millstream.record import iterate_frames
 from millstream_protocol.errors import ServiceError
@@ -115,10 +114,7 @@ class PushedPartition(ABC):
         return self.sent_watermark, self.sent_start
 
 
-P = TypeVar("P", bound=PushedPartition)
-
-
-class PushQueue(Generic[P]):
+class PushQueue[P: PushedPartition]:
     """Decides which partitions go into the next message to a peer, and reads their batches."""
 
     def __init__(

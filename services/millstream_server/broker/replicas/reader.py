@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
-from typing import Generic, TypeVar, TypeVarTuple, cast
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -64,11 +64,8 @@ _NEXT_RECORD_READ_BYTES = (1, 4096, 64 * 1024, 1024 * 1024)
 # The assumed size of a record while a restored log has none on the disk.
 _RESTORED_RECORD_BYTES = 200
 
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
-
-class PoolRead(Generic[T]):
+class PoolRead[T]:
     """One read on the thread pool. If the client has left in the meantime, drop the read without
     calling ``result``: its log may have been deleted, so an error would mean nothing."""
 
@@ -306,7 +303,7 @@ class Reader:
         read = partial(replica.log.read, offset, size_bytes, end_offset, verified=True)
         await self._look_up(replica, read)
 
-    async def _look_up(self, replica: Replica, find: Callable[[], T]) -> T:
+    async def _look_up[T](self, replica: Replica, find: Callable[[], T]) -> T:
         try:
             try:
                 return await run_job(self._context.reads, find)
@@ -456,7 +453,7 @@ class Reader:
             return True
         return self.archived.prepare(replica, offset)
 
-    def read_now(
+    def read_now[T, *Arguments](
         self,
         replica: Replica,
         offset: int,
@@ -481,7 +478,7 @@ class Reader:
             return 0.0
         return self._context.cold_reads.wait_s(self._context.loop_time())
 
-    def submit(
+    def submit[T](
         self,
         replica: Replica,
         offset: int,
@@ -503,7 +500,7 @@ class Reader:
 
         self._context.reads.submit(job, complete_or_fill)
 
-    async def read_on_pool(
+    async def read_on_pool[T](
         self,
         replica: Replica,
         offset: int,
@@ -533,6 +530,6 @@ def _archived_end(log: Log, latest_offset: int) -> int | None:
     return end_offset if log.start_offset < end_offset else None
 
 
-def _set_unless_cancelled(future: asyncio.Future[T], value: T) -> None:
+def _set_unless_cancelled[T](future: asyncio.Future[T], value: T) -> None:
     if not future.done():
         future.set_result(value)

@@ -15,7 +15,6 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.features.sealing import SealedJobs
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.log.filled_spans import CACHE_BYTES, FilledSpan
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_reader import accept_fill
@@ -74,7 +73,7 @@ class SpanFiller:
         self._reads: set[asyncio.Task[None]] = set()
         self._is_evicting = False
 
-    async def finish(
+    async def finish[T](
         self, log: Log, read: Callable[[], T], fill: RequestedFill | ArchivedFill
     ) -> T:
         """Return the result of a read that is ``UNFINISHED``, or raise its exception."""
@@ -100,7 +99,7 @@ class SpanFiller:
             finally:
                 self._evict_later()
 
-    def finish_then(
+    def finish_then[T](
         self,
         log: Log,
         read: Callable[[], T],

@@ -4,13 +4,12 @@ import asyncio
 from collections.abc import Callable
 
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.writer import DirectoryWriter
 
 
-async def run_on_writer(writer: DirectoryWriter, log: Log, job: Callable[[], T]) -> T | None:
+async def run_on_writer[T](writer: DirectoryWriter, log: Log, job: Callable[[], T]) -> T | None:
     """Run a job after everything that was submitted for the log so far. Raises StorageError."""
     finished: asyncio.Future[T | None] = asyncio.get_running_loop().create_future()
 
@@ -26,7 +25,7 @@ async def run_on_writer(writer: DirectoryWriter, log: Log, job: Callable[[], T])
     return await finished
 
 
-async def try_on_writer(replicas: Replicas, log: Log, job: Callable[[], T]) -> T | None:
+async def try_on_writer[T](replicas: Replicas, log: Log, job: Callable[[], T]) -> T | None:
     """Like ``run_on_writer``, but report a failure to the log's replica and return None."""
     if log.failure is not None:
         return None

@@ -5,19 +5,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from millstream_server.runtime.system.interfaces import T
-
 
 class JobRunner(Protocol):
     """Runs jobs. This is an ``Executor`` or a pool of them."""
 
-    def submit(
+    def submit[T](
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
         """Run ``job`` on a thread, then call ``done`` with its result or exception."""
 
 
-async def run_job(executor: JobRunner, job: Callable[[], T]) -> T:
+async def run_job[T](executor: JobRunner, job: Callable[[], T]) -> T:
     """Run a job and return its result, or raise its exception."""
     future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
     executor.submit(job, partial(_complete, future))
@@ -29,7 +27,7 @@ async def run_job(executor: JobRunner, job: Callable[[], T]) -> T:
         del future
 
 
-def _complete(future: asyncio.Future[T], result: T | None, error: BaseException | None) -> None:
+def _complete[T](future: asyncio.Future[T], result: T | None, error: BaseException | None) -> None:
     if future.done():  # the caller was cancelled
         return
     if error is not None:

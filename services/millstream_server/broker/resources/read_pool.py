@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from millstream_server.runtime.system.interfaces import Executor, T
+from millstream_server.runtime.system.interfaces import Executor
 
 
 class ReadPool:
@@ -11,7 +11,7 @@ class ReadPool:
     def __init__(self, executors: Sequence[Executor]) -> None:
         self._executors = executors
 
-    def submit(
+    def submit[T](
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
         """Run ``job`` on a thread, then call ``done`` with its result or exception."""

@@ -1,7 +1,6 @@
 """Calls `LoginService` with the SDK's connections, without first fetching the metadata."""
 
 from dataclasses import replace
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
@@ -11,8 +10,6 @@ from millstream._client.loop_thread import LoopThread
 from millstream._client.methods import Method
 from millstream.v1 import login_service_pb2 as pb
 
-_Request = TypeVar("_Request", bound=Message)
-_Response = TypeVar("_Response", bound=Message)
 _SERVICE = "/millstream.v1.LoginService"
 DESCRIBE_LOGIN = Method(
     f"{_SERVICE}/DescribeLogin", pb.DescribeLoginRequest, pb.DescribeLoginResponse
@@ -24,7 +21,9 @@ FINISH_LOGIN = Method(
 END_SESSION = Method(f"{_SERVICE}/EndSession", pb.EndSessionRequest, pb.EndSessionResponse)
 
 
-def call(config: ClientConfig, method: Method[_Request, _Response], request: _Request) -> _Response:
+def call[Request: Message, Response: Message](
+    config: ClientConfig, method: Method[Request, Response], request: Request
+) -> Response:
     """Make one call. A person is waiting, so it fails once every broker has been tried. Raises
     MillstreamError."""
     client = AsyncClient(replace(config, retries=len(config.bootstrap_servers)))

@@ -125,7 +125,7 @@ class RecordDecoder:
         try:
             self._decoders[key] = Decoder(load_registered(self._admin, name))
             return
-        except (UnknownResourceError, InvalidRequestError):  # Some bytes are not a possible id.
+        except UnknownResourceError, InvalidRequestError:  # Some bytes are not a possible id.
             self._misses[key] = monotonic() + _RETRY_S, ""
         except MillstreamError as error:
             failure = f"the schema could not be looked up: {error.message or error.code}"

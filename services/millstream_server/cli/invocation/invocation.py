@@ -344,7 +344,7 @@ def _guarded(
         invocation = build_invocation(common, os.environ)
         _set_up_sdk_log(invocation.output)
         function(invocation, **values)
-    except (Finished, KeyboardInterrupt, BrokenPipeError, typer.Exit):
+    except Finished, KeyboardInterrupt, BrokenPipeError, typer.Exit:
         raise
     except Exception as error:
         if common["verbose"] >= _TRACEBACK_VERBOSITY:

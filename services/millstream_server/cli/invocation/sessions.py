@@ -46,7 +46,7 @@ def delete(session: Path) -> None:
 def _is_expired(session: Path) -> bool:
     try:
         return int(expiry_file(session).read_bytes()) <= time.time() * 1000
-    except (OSError, ValueError):  # the cluster decides
+    except OSError, ValueError:  # the cluster decides
         return False
 
 

@@ -7,7 +7,7 @@ quotes a value, because it may be a secret.
 import re
 from collections.abc import Iterator
 from types import UnionType
-from typing import Annotated, Any, Literal, TypeVar, Union, cast, get_args, get_origin
+from typing import Annotated, Any, Literal, Union, cast, get_args, get_origin
 
 import msgspec
 import yaml
@@ -21,7 +21,6 @@ from millstream._text.slips import character_slip, line_slip
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_scalars import ScalarUse, scalar_slips, scalar_value
 
-_Content = TypeVar("_Content")
 # Only the C version accepts JSON that is indented with tabs.
 _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _UNKNOWN_KEY = re.compile(r"Object contains unknown field `(.*)`", re.DOTALL)
@@ -48,7 +47,7 @@ class YamlMapping(
     """A mapping in a file."""
 
 
-def parse_yaml(content: bytes, source: str, kind: type[_Content]) -> _Content:
+def parse_yaml[Content](content: bytes, source: str, kind: type[Content]) -> Content:
     """Parse YAML or JSON, and warn about probable mistakes. Raises UsageError."""
     try:
         text = decode_text(content)
@@ -59,7 +58,7 @@ def parse_yaml(content: bytes, source: str, kind: type[_Content]) -> _Content:
         root = yaml.compose(text, _LOADER)
         if root is None:
             raise UsageError(f"{source} is empty")
-        return cast("_Content", document.read(root, kind, "$"))
+        return cast("Content", document.read(root, kind, "$"))
     except yaml.MarkedYAMLError as error:
         raise document.syntax_error(error) from None
     except ReaderError as error:

@@ -111,5 +111,5 @@ def scalar_slips(
 def _constructed(node: yaml.ScalarNode) -> Any:
     try:
         return SafeConstructor().construct_object(node)
-    except (ValueError, LookupError, AttributeError):
+    except ValueError, LookupError, AttributeError:
         raise ValueError(f"the value is not a valid {node.tag.removeprefix(_TAG)}") from None

@@ -72,7 +72,7 @@ def decoded_members(key: "DecodedData | None", value: "DecodedData | None") -> d
         if part == "value" or decoded.text.startswith("{"):
             try:
                 content = msgspec.Raw(msgspec.json.format(decoded.text, indent=-1))
-            except (msgspec.DecodeError, RecursionError):
+            except msgspec.DecodeError, RecursionError:
                 pass
         members[f"decoded{part.title()}"] = content
     return members

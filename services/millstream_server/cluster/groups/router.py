@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -14,8 +14,6 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.network.channels import Dial, NodeChannels
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
-
-T = TypeVar("T")
 
 #: Errors of a coordinator that does not have the group yet, or no longer has it.
 GROUP_MOVES = frozenset({Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR})
@@ -39,7 +37,7 @@ class CoordinatorRouter:
         self._channels = NodeChannels(dial)
         self._ensure = ensure
 
-    async def ask(
+    async def ask[T](
         self,
         group_id: str,
         ask: Callable[[NodeState | None], Awaitable[T]],

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -22,7 +22,6 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
-T = TypeVar("T")
 # A change of the quorum waits for the new node, and then for the acknowledgements of the members.
 _ALTER_QUORUM_TRY_MS = 10_000
 # After these errors nothing was changed, and the request can be retried on any node.
@@ -97,7 +96,7 @@ class ControllerClient:
         elected, self._elected = self._elected, asyncio.Event()
         elected.set()
 
-    async def while_active(self, address: str, work: Coroutine[Any, Any, T]) -> T:
+    async def while_active[T](self, address: str, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work``, which uses the controller at this address. Raises ServiceError UNAVAILABLE
         as soon as another controller is known to be elected."""
         task = asyncio.get_running_loop().create_task(work)
@@ -115,7 +114,7 @@ class ControllerClient:
                 if self._leader != address:
                     raise ServiceError(Reason.UNAVAILABLE, "another controller was elected")
         # Not ``finally``: a coroutine that is closed with its event loop must not await.
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             if not task.done():
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
@@ -199,7 +198,7 @@ class ControllerClient:
             raise error
         return best
 
-    async def _retrying(
+    async def _retrying[T](
         self,
         call: Callable[["pb_grpc.ControllerServiceAsyncStub", float], Coroutine[Any, Any, T]],
         timeout_ms: int,

@@ -6,13 +6,11 @@ time between two visits therefore counts only once both have failed. A visit tha
 commit has not failed. A stuck partition stays stuck until its offset moves.
 """
 
-from typing import TypeAlias
-
 from msgspec import Struct
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 
-Status: TypeAlias = "pb.ConsumptionStatus.ValueType"
+type Status = "pb.ConsumptionStatus.ValueType"
 UNKNOWN = pb.CONSUMPTION_STATUS_UNSPECIFIED
 KEEPING_UP = pb.CONSUMPTION_STATUS_KEEPING_UP
 CATCHING_UP = pb.CONSUMPTION_STATUS_CATCHING_UP

@@ -8,7 +8,6 @@ sender's, so that its later joins reach the current owner.
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
@@ -25,10 +24,9 @@ from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
-T = TypeVar("T")
 # Returns the number of the transaction, like ``TransactionCoordinators.join``.
 Join = Callable[[pb.JoinTransactionRequest], Awaitable[int]]
-CommitHandler = Callable[[JoinedCommit, GroupShard, Moment], GroupResult[T]]
+type CommitHandler[T] = Callable[[JoinedCommit, GroupShard, Moment], GroupResult[T]]
 
 
 class TransactionCommits:
@@ -39,7 +37,7 @@ class TransactionCommits:
         self._shards = shards
         self._join = join
 
-    async def commit(self, request: pb.JoinTransactionRequest, handler: CommitHandler[T]) -> T:
+    async def commit[T](self, request: pb.JoinTransactionRequest, handler: CommitHandler[T]) -> T:
         """Join a transaction with a group, and then run the handler that adds the offsets."""
         group_id = request.group_id
         shard = self._shards.of_group(group_id)

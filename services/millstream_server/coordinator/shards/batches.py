@@ -15,7 +15,6 @@ from millstream.record.batch import ATTRIBUTE_CONTROL, CODEC_MASK
 from millstream_protocol.v1 import group_record_pb2 as pb
 from millstream_server.coordinator.shards.state_machine import (
     EncodedRecord,
-    Record,
     RecordCodec,
     UnknownRecordError,
 )
@@ -64,7 +63,7 @@ def open_batch(batch: bytes) -> BatchHeader:
     return header
 
 
-def records_in(
+def records_in[Record](
     batch: bytes, header: BatchHeader, codec: RecordCodec[Record]
 ) -> Iterator[Record | UnknownRecordError]:
     """Decode the records of a batch, in order. For a record of an unknown kind, yields its error.

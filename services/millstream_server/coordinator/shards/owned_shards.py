@@ -7,7 +7,7 @@ shard ownership).
 
 import asyncio
 from collections.abc import Callable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import structlog
 
@@ -19,10 +19,9 @@ from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntim
 from millstream_server.runtime.identity import NodeIdentity
 
 _log = structlog.get_logger()
-Runtime = TypeVar("Runtime", bound=ShardRuntime[Any])
 
 
-class Shards(Generic[Runtime]):
+class Shards[Runtime: ShardRuntime[Any]]:
     """Runs the shards of one kind that are leased to this node."""
 
     def __init__(

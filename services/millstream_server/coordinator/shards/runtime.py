@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import partial
 from itertools import count
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import structlog
 
@@ -28,16 +28,15 @@ from millstream_server.coordinator.shards.outbox import ShardOutbox
 from millstream_server.coordinator.shards.replay import ShardReplay
 from millstream_server.coordinator.shards.state_machine import (
     Handler,
-    Machine,
     Moment,
     ShardResult,
+    StateMachine,
 )
 from millstream_server.coordinator.shards.writer import ShardWriter, WriteRejected
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
-T = TypeVar("T")
 Done = Callable[[Any, ServiceError | None], None]
 
 # Timers do not fire while the node has no session with the controller. They are retried this often.
@@ -55,7 +54,7 @@ class ShardPhase(Enum):
     CLOSED = "closed"
 
 
-class ShardRuntime(Generic[Machine]):
+class ShardRuntime[Machine: StateMachine[Any]]:
     """Runs one shard that is leased to this node. ``core`` is its state machine."""
 
     def __init__(
@@ -101,7 +100,9 @@ class ShardRuntime(Generic[Machine]):
 
     # Requests
 
-    def submit(self, handler: Handler[Machine, T], done: Done, *, essential: bool = False) -> None:
+    def submit[T](
+        self, handler: Handler[Machine, T], done: Done, *, essential: bool = False
+    ) -> None:
         """Run a handler now, and call ``done(reply, error)`` when all records so far are stored.
 
         If the shard is released first, ``done`` receives an error. An ``essential`` request is
@@ -114,7 +115,7 @@ class ShardRuntime(Generic[Machine]):
             return
         self._handle(handler, done)
 
-    def _handle(self, handler: Handler[Machine, T], done: Done) -> None:
+    def _handle[T](self, handler: Handler[Machine, T], done: Done) -> None:
         try:
             result = handler(self.core, self._now())
         except ServiceError as error:
@@ -129,7 +130,7 @@ class ShardRuntime(Generic[Machine]):
         self._outbox.put(result, partial(self._finish, result, done))
         self._arm()
 
-    async def call(self, handler: Handler[Machine, T], *, essential: bool = False) -> T:
+    async def call[T](self, handler: Handler[Machine, T], *, essential: bool = False) -> T:
         """Run a handler and wait until its records are stored. Raises ServiceError."""
         future: asyncio.Future[T] = self._loop.create_future()
         self.submit(handler, partial(_settle, future), essential=essential)
@@ -368,7 +369,7 @@ def _reject(error: ServiceError, done: Done, write_error: ServiceError | None) -
     done(None, write_error or error)
 
 
-def _settle(future: asyncio.Future[T], reply: T, error: ServiceError | None) -> None:
+def _settle[T](future: asyncio.Future[T], reply: T, error: ServiceError | None) -> None:
     if future.done():
         return
     if error is not None:

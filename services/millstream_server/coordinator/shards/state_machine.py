@@ -5,15 +5,11 @@ result before it sends the reply.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec import Struct
 
 from millstream_metadata.clock.timeline import Timeline
-
-T = TypeVar("T")
-Record = TypeVar("Record")
-_AppliedRecord = TypeVar("_AppliedRecord", contravariant=True)
 
 # A key and a value. A value of None is a tombstone.
 EncodedRecord = tuple[bytes, bytes | None]
@@ -32,7 +28,7 @@ class Moment(Struct, frozen=True):
         return self.timeline.wall_ms
 
 
-class ShardResult(Struct, Generic[T, Record], frozen=True):
+class ShardResult[T, Record](Struct, frozen=True):
     """The result of a handler or a timer, which has already applied ``records`` to its state."""
 
     reply: T
@@ -46,10 +42,10 @@ class ShardResult(Struct, Generic[T, Record], frozen=True):
     answers: Sequence[tuple[int, object]] = ()
 
 
-class StateMachine(Protocol[_AppliedRecord]):
+class StateMachine[Record](Protocol):
     """The state of one shard. The runtime creates a new instance for every replay of the log."""
 
-    def apply(self, record: _AppliedRecord) -> None:
+    def apply(self, record: Record) -> None:
         """Apply a stored record during the replay."""
 
     def loaded(self, now: Moment) -> ShardResult[None, Any]:
@@ -62,18 +58,17 @@ class StateMachine(Protocol[_AppliedRecord]):
         """Run the timers that are due, and yield their results."""
 
 
-Machine = TypeVar("Machine", bound=StateMachine[Any])
 # Handles one request. To reject it, a handler raises ServiceError before it changes the state. It
 # must not use the reasons NOT_COORDINATOR and COORDINATOR_LOADING, because callers retry after
 # them. Any other exception makes the runtime discard the state and load the shard again.
-Handler = Callable[[Machine, Moment], ShardResult[T, Any]]
+type Handler[Machine: StateMachine[Any], T] = Callable[[Machine, Moment], ShardResult[T, Any]]
 
 
 class UnknownRecordError(ValueError):
     """The bytes are not a record that this version knows."""
 
 
-class RecordCodec(Struct, Generic[Record], frozen=True):
+class RecordCodec[Record](Struct, frozen=True):
     """Converts the records of a state machine to and from the records of a log."""
 
     encode: Callable[[Record], EncodedRecord]

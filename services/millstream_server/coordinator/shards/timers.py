@@ -3,9 +3,6 @@
 from collections.abc import Hashable, Iterator
 from heapq import heapify, heappop, heappush
 from itertools import count
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 # A timer that was moved or cancelled stays in the heap until its old due time, or until there are
 # too many of them.
@@ -13,7 +10,7 @@ _STALE_SHARE_MAX = 4
 _HEAP_SIZE_KEPT = 64
 
 
-class Timers(Generic[K]):
+class Timers[K: Hashable]:
     """The timers of one owner. They do not fire on their own: ``take_due`` returns those that are
     due."""
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream.v1 import transaction_service_pb2 as public_pb
@@ -30,9 +30,8 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.system.interfaces import Clock
 
-T = TypeVar("T")
 # A handler whose first argument is an unused producer id, or 0. It replies None to wait.
-_Request = Callable[[int, TransactionShard, Moment], TransactionResult[T | None]]
+type _Request[T] = Callable[[int, TransactionShard, Moment], TransactionResult[T | None]]
 _ALLOCATION_TIMEOUT_MS = 5_000
 
 
@@ -182,7 +181,7 @@ class TransactionCalls:
             raise ServiceError(Reason.COORDINATOR_LOADING, "the shards are being created")
         return self._shards.shard(image, number)
 
-    async def _run(self, name: str, request: _Request[T], *, commits: bool = False) -> T:
+    async def _run[T](self, name: str, request: _Request[T], *, commits: bool = False) -> T:
         """Run a handler until it has a producer id, if it needs one, and no longer has to wait."""
         now_s = asyncio.get_running_loop().time
         end_s = now_s() + self._config.completion_wait_ms / 1000

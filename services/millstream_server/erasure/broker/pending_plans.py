@@ -41,7 +41,7 @@ class PendingPlans:
 
     async def create(
         self, request: pb.PlanErasureRequest, caller: Caller
-    ) -> AsyncGenerator[pb.PlanErasureResponse, None]:
+    ) -> AsyncGenerator[pb.PlanErasureResponse]:
         """Serve `PlanErasure`."""
         plan = PlannedErasure(self._context, self._ledger, request)
         scan = asyncio.create_task(self._scan(plan, caller))

@@ -5,7 +5,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from google.protobuf.message import Message
 
@@ -19,8 +19,6 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.audit import AuditLine
-
-T = TypeVar("T")
 
 
 class Change:
@@ -48,7 +46,7 @@ class Change:
         """Begin the audit line of a part's twin."""
         return self._call.audit_line(grpc_request, self.topic_name)
 
-    async def audited(self, grpc_request: Message, work: Callable[[], Awaitable[T]]) -> T:
+    async def audited[T](self, grpc_request: Message, work: Callable[[], Awaitable[T]]) -> T:
         """Do the work for one part, and write the audit line of its twin."""
         await asyncio.sleep(0)  # thousands of parts may be rejected without waiting for anything
         return await self._call.audited(grpc_request, work(), self.topic_name)
@@ -123,7 +121,7 @@ def exceeds_quota(error: ServiceError) -> bool:
     return "quota" in error.metadata
 
 
-def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:
+def counted[T](parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:
     """Return one part for each key, with the number of parts that have that key."""
     keyed = [(key(part), part) for part in parts]
     counts = Counter(its_key for its_key, _ in keyed)

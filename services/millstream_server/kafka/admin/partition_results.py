@@ -2,14 +2,12 @@
 equivalent gRPC requests have a flat list."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeVar
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, PartitionState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.kafka.admin.changes import Result
 
-T = TypeVar("T")
 # A topic's name and the number of one of its partitions.
 Place = tuple[str, int]
 
@@ -25,7 +23,7 @@ def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
     return topic_id, partition
 
 
-def portions(parts: Mapping[Place, T], size: int) -> Iterator[dict[Place, T]]:
+def portions[T](parts: Mapping[Place, T], size: int) -> Iterator[dict[Place, T]]:
     """Split the parts, in order, into lists of a limited size."""
     items = list(parts.items())
     for first in range(0, len(items), size):
@@ -43,7 +41,7 @@ def copy_errors(
             result.error_message = answer.message
 
 
-def by_topic(results: Mapping[Place, T]) -> list[tuple[str, list[T]]]:
+def by_topic[T](results: Mapping[Place, T]) -> list[tuple[str, list[T]]]:
     """The names of the topics, each with the results of its partitions."""
     topics: dict[str, list[T]] = {}
     for (name, _), result in results.items():

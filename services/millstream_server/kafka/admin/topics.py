@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from operator import attrgetter
-from typing import TypeVar
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import TopicState
@@ -30,8 +29,6 @@ from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import TOPIC, Operation
-
-T = TypeVar("T")
 
 # This number of partitions or replicas means: use the default, or the explicit assignments.
 _NOT_GIVEN = -1
@@ -143,7 +140,7 @@ class Topics:
         return grow.CreatePartitionsResponse(results=results)
 
 
-async def _paced(parts: Iterable[T]) -> AsyncIterator[T]:
+async def _paced[T](parts: Iterable[T]) -> AsyncIterator[T]:
     """Yield the parts of a request, of which there may be thousands, and let other requests run."""
     for part in parts:
         await asyncio.sleep(0)

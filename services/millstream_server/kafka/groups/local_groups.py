@@ -6,7 +6,7 @@ of a second.
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -26,8 +26,6 @@ from millstream_server.coordinator.shards.state_machine import Handler
 from millstream_server.kafka.groups.errors import RejectionLog
 from millstream_server.kafka.port.roles import CoordinatorParts
 from millstream_server.kafka.protocol.route import Call
-
-T = TypeVar("T")
 
 # How long a request is retried after each error that guarantees that nothing was changed. Only the
 # shard runtime returns these errors, never a handler. NOT_COORDINATOR is retried because the node
@@ -52,7 +50,7 @@ class LocalGroups:
         """Bring the coordinator's topics up to date if they lack one of these partitions."""
         await self._own_coordinator().shards.catch_up(wanted)
 
-    async def call(
+    async def call[T](
         self,
         group_id: str,
         handler: Handler[GroupShard, T],
@@ -66,7 +64,7 @@ class LocalGroups:
             lambda: self._shard(group_id).call(handler, essential=essential), WAIT_S
         )
 
-    async def call_in_transaction(
+    async def call_in_transaction[T](
         self, join: JoinTransactionRequest, handler: CommitHandler[T]
     ) -> T:
         """Like ``call``, for a handler that adds offsets to the transaction that ``join`` names."""
@@ -78,7 +76,7 @@ class LocalGroups:
 
         return await retry_while(attempt, WAIT_S)
 
-    async def call_after_outcomes(
+    async def call_after_outcomes[T](
         self,
         group_id: str,
         partitions: Iterable[TopicPartition] | None,
@@ -103,7 +101,7 @@ class LocalGroups:
         self.admission.check_group_id(group_id)
         return await retry_while(lambda: self._shard(group_id).hold(handler_for), WAIT_S)
 
-    async def call_audited(
+    async def call_audited[T](
         self,
         group_id: str,
         handler: Handler[GroupShard, T],

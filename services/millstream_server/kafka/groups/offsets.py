@@ -92,7 +92,7 @@ async def commit_in_transaction(
     groups: LocalGroups, request: txn_offset_commit.TxnOffsetCommitRequest, call: Call
 ) -> txn_offset_commit.TxnOffsetCommitResponse:
     """Add offsets to a transaction, to which AddOffsetsToTxn must have added the group."""
-    sender = _sender(request, request.generation_id)
+    sender = _sender(request, request.generation_id_or_member_epoch)
 
     def store(offsets: _Offsets) -> Awaitable[PartitionErrors]:
         return groups.call_in_transaction(

@@ -7,14 +7,10 @@ Dividing each response among all partitions would need more and smaller reads. N
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Generic, TypeVar
 from weakref import WeakKeyDictionary
 
-Partition = TypeVar("Partition")
-T = TypeVar("T")
 
-
-class FetchOrder(Generic[Partition]):
+class FetchOrder[Partition]:
     """A queue of the partitions that compete for full responses. It is usually empty."""
 
     def __init__(self) -> None:
@@ -22,7 +18,7 @@ class FetchOrder(Generic[Partition]):
         # are weak, because a connection can outlast many topics.
         self._queue: WeakKeyDictionary[Partition, None] | None = None
 
-    def arranged(self, wanted: Mapping[Partition, T]) -> Iterable[T]:
+    def arranged[T](self, wanted: Mapping[Partition, T]) -> Iterable[T]:
         """Return the values of the queued partitions in their order, and then the others."""
         if self._queue is None:
             return wanted.values()

@@ -487,9 +487,6 @@ class Connection(asyncio.BufferedProtocol):
             transport.write(b"".join(pieces))
         else:
             transport.writelines(pieces)
-            # Before Python 3.12.9 and 3.13.2, only this pauses the protocol after ``writelines``.
-            if not transport.is_closing():
-                transport.set_write_buffer_limits()
 
     def _write_and_count(self) -> None:
         self._write_responses()

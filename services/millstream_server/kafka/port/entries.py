@@ -2,17 +2,16 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream_server.runtime.transport.client_tasks import start_subtask
-
-T = TypeVar("T")
-Item = TypeVar("Item")
 
 _AT_ONCE = 200
 
 
-async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable[Item]) -> list[T]:
+async def each[Item, T](
+    answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable[Item]
+) -> list[T]:
     """Handle the entries of a request in chunks, which share writes and let other requests run."""
     entries = list(items)
     answers: list[T] = []

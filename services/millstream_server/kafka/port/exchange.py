@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from millstream_server.kafka.port.meter import metered
 from millstream_server.kafka.protocol.denials import Denials
-from millstream_server.kafka.protocol.encoding.api import Api, Request
+from millstream_server.kafka.protocol.encoding.api import Api
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.route import Call, ClientConnection, Route
 from millstream_server.runtime.rpc.access import Operation, Resources
@@ -113,7 +113,7 @@ class DirectRoute:
     """A request type whose handler responds through callbacks, without the cost of a task. Each
     connection gets its own handler."""
 
-    def __init__(
+    def __init__[Request](
         self,
         api: Api[Request, Any],
         new_handler: Callable[[], Callable[[Request, Exchange], None]],

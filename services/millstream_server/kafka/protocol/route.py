@@ -1,18 +1,16 @@
 """A row of the Kafka port's table of requests, and the context that its handler receives."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec import Struct
 
 from millstream_server.kafka.protocol.denials import Amendment, Denials
-from millstream_server.kafka.protocol.encoding.api import Api, Request, Response
+from millstream_server.kafka.protocol.encoding.api import Api
 from millstream_server.runtime.rpc.access import Operation, Resources
 from millstream_server.runtime.rpc.audit import AuditLine, Names
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow
-
-_Result = TypeVar("_Result")
 
 
 class ClientConnection(Protocol):
@@ -49,7 +47,9 @@ class Call(Struct):
         """The name of the client's listener, which selects the addresses that it receives."""
         return self.caller.listener.name
 
-    async def audited(self, grpc_request: Any, work: Awaitable[_Result], names: Names) -> _Result:
+    async def audited[Result](
+        self, grpc_request: Any, work: Awaitable[Result], names: Names
+    ) -> Result:
         """Await the work for one part of the request, and write the same audit line as for the
         equivalent gRPC request ``grpc_request``. The work fails by raising ServiceError."""
         with self.audit_line(grpc_request, names) as line:
@@ -66,7 +66,7 @@ class Route:
     """A request type with an asynchronous handler. A connection runs one handler at a time, and
     cancels it when it closes. To send a client to another node, raise ConnectionAbortedError."""
 
-    def __init__(
+    def __init__[Request, Response](
         self,
         api: Api[Request, Response],
         handler: Callable[[Request, Call], Awaitable[Response]],

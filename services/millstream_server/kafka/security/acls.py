@@ -7,7 +7,7 @@ such as MirrorMaker 2 take SECURITY_DISABLED to mean that there are no ACLs.
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import security_records as records
@@ -23,7 +23,6 @@ from millstream_server.kafka.security.service import Service, invalid
 from millstream_server.security.serving.limits import ACLS_PER_REQUEST_MAX
 from millstream_server.security.serving.servicer import SecurityServicer
 
-_T = TypeVar("_T")
 _DISABLED = ErrorCode.SECURITY_DISABLED
 _DISABLED_MESSAGE = (
     "No authorizer is configured: set authorization.mode to audit or enforce on the nodes, or "
@@ -106,7 +105,7 @@ class Acls:
         return delete_acls.DeleteAclsResponse(filter_results=[result for _, result in parts])
 
 
-def _chunks(parts: Sequence[_T]) -> Iterator[Sequence[_T]]:
+def _chunks[T](parts: Sequence[T]) -> Iterator[Sequence[T]]:
     for start in range(0, len(parts), ACLS_PER_REQUEST_MAX):
         yield parts[start : start + ACLS_PER_REQUEST_MAX]
 

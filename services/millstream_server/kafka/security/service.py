@@ -2,15 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.security.serving.servicer import SecurityServicer
-
-_Response = TypeVar("_Response")
 
 
 class Service:
@@ -24,12 +22,12 @@ class Service:
         """The topics to which the ACLs for ``@logs`` apply."""
         return ClusterLogTopics() if self._servicer is None else self._servicer.log_topics
 
-    async def call(
+    async def call[Response](
         self,
-        method: Callable[[SecurityServicer, Any, Caller], Awaitable[_Response]],
+        method: Callable[[SecurityServicer, Any, Caller], Awaitable[Response]],
         grpc_request: Any,
         call: Call,
-    ) -> _Response:
+    ) -> Response:
         """Serve the equivalent gRPC request, and write its audit line if the route has one. Raises
         ServiceError."""
         if self._servicer is None:

@@ -7,7 +7,6 @@ any node can serve any partition, and a change of the leader does not affect the
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import count
-from typing import TypeVar
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
@@ -34,7 +33,6 @@ from millstream_server.kafka.share_groups.sessions import (
 from millstream_server.queues.state.group import PartitionKey, check_id
 from millstream_server.runtime.rpc.access import GROUP, TOPIC
 
-T = TypeVar("T")
 _Request = share_fetch.ShareFetchRequest | share_acknowledge.ShareAcknowledgeRequest
 # An error code and its message, for each partition that has failed.
 _Failures = dict[PartitionKey, tuple[ErrorCode, str]]
@@ -340,7 +338,7 @@ def _fetch_result(key: PartitionKey) -> share_fetch.PartitionData:
     return share_fetch.PartitionData(key[1], current_leader=no_leader)
 
 
-def _by_topic(results: Mapping[PartitionKey, T]) -> Iterator[tuple[bytes, list[T]]]:
+def _by_topic[T](results: Mapping[PartitionKey, T]) -> Iterator[tuple[bytes, list[T]]]:
     topics: dict[bytes, list[T]] = {}
     for (topic_id, _), result in results.items():
         topics.setdefault(topic_id, []).append(result)

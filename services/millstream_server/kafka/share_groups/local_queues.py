@@ -1,7 +1,6 @@
 """Gives the requests that clients send to a share group's coordinator access to its queues."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
@@ -12,8 +11,6 @@ from millstream_server.kafka.port.roles import CoordinatorParts
 from millstream_server.queues.coordinator.coordinator import QueueCoordinator
 from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.state.group import ShareGroup
-
-T = TypeVar("T")
 
 # The longest wait for the creation of the internal topic.
 _CREATION_MS = 2_000
@@ -38,7 +35,7 @@ class LocalQueues:
         """The node's image."""
         return self._plane.image
 
-    async def call(self, work: Callable[[QueueCoordinator], Awaitable[T]]) -> T:
+    async def call[T](self, work: Callable[[QueueCoordinator], Awaitable[T]]) -> T:
         """Run a request, and wait briefly for a shard that is loading."""
         if self._coordinator is None:
             raise ServiceError(Reason.NOT_COORDINATOR, "this node is not a group coordinator")

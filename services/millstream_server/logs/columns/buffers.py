@@ -8,7 +8,7 @@ from io import BytesIO
 from itertools import repeat
 from operator import is_
 from types import ModuleType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -17,7 +17,6 @@ from numpy.typing import NDArray
 from millstream_server.logs.columns.cells import Booleans
 
 Numbers = NDArray[np.integer[Any]]
-_Null = TypeVar("_Null", bytes, None)
 
 
 class Strings(NamedTuple):
@@ -101,17 +100,19 @@ def binary_array(items: Sequence[bytes | None]) -> pa.Array:
     return string_array(Strings(bounds, memoryview(b"".join(present)), is_null))
 
 
-def listed(array: pa.Array, null: _Null) -> list[bytes | _Null]:
+def listed[Null: (bytes, None)](array: pa.Array, null: Null) -> list[bytes | Null]:
     """Return the items of a binary array, with ``null`` for each null. ``to_pylist`` is several
     times slower in older versions of pyarrow."""
     return items_of(strings_of(array), 0, len(array), null)
 
 
-def items_of(strings: Strings, start: int, end: int, null: _Null) -> list[bytes | _Null]:
+def items_of[Null: (bytes, None)](
+    strings: Strings, start: int, end: int, null: Null
+) -> list[bytes | Null]:
     """Return a range of items, with ``null`` for each null."""
     bounds = strings.bounds[start : end + 1]
     read = BytesIO(strings.data[bounds[0] : bounds[-1]]).read
-    items: list[bytes | _Null] = list(map(read, (bounds[1:] - bounds[:-1]).tolist()))
+    items: list[bytes | Null] = list(map(read, (bounds[1:] - bounds[:-1]).tolist()))
     if strings.is_null is not None:
         for index in np.flatnonzero(strings.is_null[start:end]).tolist():
             items[index] = null

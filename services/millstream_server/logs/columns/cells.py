@@ -8,7 +8,7 @@ under ``ERROR`` but a query may also compare the text ``err``. An array of sever
 
 from collections.abc import Callable
 from enum import Enum
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:  # The broker parses queries, and must not import numpy.
     import numpy as np
     from numpy.typing import NDArray
 
-    Booleans: TypeAlias = NDArray[np.bool_]
+    type Booleans = NDArray[np.bool_]
 else:
     Booleans = object
 

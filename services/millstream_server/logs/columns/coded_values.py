@@ -6,7 +6,7 @@ their codes. For example, GET, GET, PUT may be the codes ``[0, 0, 1]`` and two i
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence, Set
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -16,7 +16,6 @@ from millstream_server.logs.columns.lists import Objects, numbered, objects_of
 from millstream_server.logs.columns.table import Integers
 
 ONLY_TEXTS = frozenset([str])
-_Key = TypeVar("_Key", bound=Hashable)
 
 
 class CodedValues(msgspec.Struct, frozen=True, eq=False):
@@ -85,9 +84,9 @@ class CodedValues(msgspec.Struct, frozen=True, eq=False):
         codes[chosen] = own.codes + len(self.items)
         return CodedValues(codes, np.concatenate([self.items, texts]), self.types | ONLY_TEXTS)
 
-    def numbered(
-        self, keys_of: Callable[[list[Any]], Iterable[_Key]]
-    ) -> tuple[Integers, list[_Key]]:
+    def numbered[Key: Hashable](
+        self, keys_of: Callable[[list[Any]], Iterable[Key]]
+    ) -> tuple[Integers, list[Key]]:
         """Return the index of each value's key among the distinct keys, and those keys.
         ``keys_of`` returns a key for each of some items."""
         used = self.compacted()

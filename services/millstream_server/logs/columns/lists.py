@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import compress, repeat
 from operator import contains, is_, truth
-from typing import Any, TypeVar, cast
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,7 +15,6 @@ from millstream_server.logs.columns.table import Integers
 
 #: An array of Python objects. Selecting from it is much faster than selecting from a list.
 Objects = NDArray[np.object_]
-_Item = TypeVar("_Item", bound=Hashable)
 
 
 def objects_of(items: Iterable[Any], count: int) -> Objects:
@@ -28,9 +27,9 @@ def integers_of(items: Iterable[int], count: int) -> Integers:
     return np.fromiter(items, np.intp, count)
 
 
-def numbered(items: Iterable[_Item], item_count: int) -> tuple[Integers, list[_Item]]:
+def numbered[Item: Hashable](items: Iterable[Item], item_count: int) -> tuple[Integers, list[Item]]:
     """Return the index of each item among the distinct items, and those items."""
-    numbers: dict[_Item, int] = defaultdict(itertools.count().__next__)
+    numbers: dict[Item, int] = defaultdict(itertools.count().__next__)
     return integers_of(map(numbers.__getitem__, items), item_count), list(numbers)
 
 
@@ -48,7 +47,7 @@ def identical_to(items: Sequence[Any] | Objects, wanted: object) -> Booleans:
     """Return which items are this object."""
     if isinstance(items, np.ndarray) and items.dtype == object:
         # The bytes of an array are references. Comparing them does not load the objects.
-        return cast(Booleans, _references(items) == _references(objects_of([wanted], 1)))
+        return _references(items) == _references(objects_of([wanted], 1))
     return _flags(map(is_, items, repeat(wanted)))
 
 

@@ -42,7 +42,7 @@ def _private_search_works() -> bool:
     try:
         search = _private_search(regex)
         works = all(search(*trial) == _public_spans(regex, *trial) for trial in trials)
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         works = False
     if not works:
         warnings.warn(

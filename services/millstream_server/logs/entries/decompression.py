@@ -3,15 +3,10 @@
 import bz2
 import lzma
 import re
-import sys
 import zlib
 from collections.abc import Callable, Iterator
+from compression import zstd
 from typing import Any
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 #: ``compression_of`` needs this many bytes.
 MAGIC_BYTES = 10

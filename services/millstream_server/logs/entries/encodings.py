@@ -38,7 +38,7 @@ def encoding_named(name: str) -> str:
             return encoding if encoding.endswith("e") else f"{encoding}-le"
         if _ASCII_SAMPLE.encode().decode(encoding, "replace") == _ASCII_SAMPLE:
             return encoding
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         pass
     raise ValueError(f"{name} is not supported: use a name such as gbk, cp932, cp1251 or utf-16")
 

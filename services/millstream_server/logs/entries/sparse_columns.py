@@ -8,55 +8,54 @@ avoids Python for each line. Arrow is not an option, because ``millstream ship``
 from collections.abc import Callable, Container, Iterable, Mapping
 from itertools import compress, repeat
 from operator import not_
-from typing import TypeVar, cast
-
-_Value = TypeVar("_Value")
-_Result = TypeVar("_Result")
+from typing import cast
 
 
-def mapped(
-    function: Callable[[_Value], _Result], column: Mapping[int, _Value]
-) -> dict[int, _Result]:
+def mapped[Value, Result](
+    function: Callable[[Value], Result], column: Mapping[int, Value]
+) -> dict[int, Result]:
     """Return a function's result for each value."""
     return dict(zip(column, map(function, column.values()), strict=True))
 
 
-def found_by(
-    function: Callable[[_Value], _Result | None], column: Mapping[int, _Value]
-) -> dict[int, _Result]:
+def found_by[Value, Result](
+    function: Callable[[Value], Result | None], column: Mapping[int, Value]
+) -> dict[int, Result]:
     """Return a function's results that are true, such as the matches of a pattern."""
     results = list(map(function, column.values()))
     found = zip(compress(column, results), filter(None, results), strict=True)
-    return cast("dict[int, _Result]", dict(found))
+    return cast("dict[int, Result]", dict(found))
 
 
-def where(test: Callable[[_Value], object], column: Mapping[int, _Value]) -> dict[int, _Value]:
+def where[Value](test: Callable[[Value], object], column: Mapping[int, Value]) -> dict[int, Value]:
     """Return the values that pass a test."""
     return dict(compress(column.items(), map(test, column.values())))
 
 
-def without(column: Mapping[int, _Value], other: Container[int]) -> dict[int, _Value]:
+def without[Value](column: Mapping[int, Value], other: Container[int]) -> dict[int, Value]:
     """Return the values of the lines that another column, or a set of indexes, lacks."""
     return dict(compress(column.items(), map(not_, map(other.__contains__, column))))
 
 
-def decoded_by(decode: Callable[[str], _Result], column: Mapping[int, str]) -> dict[int, _Result]:
+def decoded_by[Result](
+    decode: Callable[[str], Result], column: Mapping[int, str]
+) -> dict[int, Result]:
     """Return the result for each value that is valid, and not nested too deeply."""
-    decoded: dict[int, _Result] = {}
+    decoded: dict[int, Result] = {}
     remaining = zip(column, map(decode, column.values()), strict=True)
     while True:
         try:
             decoded.update(remaining)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue  # The earlier results are kept, and the iterator has passed the invalid one.
         return decoded
 
 
-def filled(column: Mapping[int, _Value], size: int, default: _Value) -> list[_Value]:
+def filled[Value](column: Mapping[int, Value], size: int, default: Value) -> list[Value]:
     """Return a value for each of ``size`` lines."""
     return list(map(column.get, range(size), repeat(default)))
 
 
-def values_at(values: list[_Value], indexes: Iterable[int]) -> list[_Value]:
+def values_at[Value](values: list[Value], indexes: Iterable[int]) -> list[Value]:
     """Return the values of some lines."""
     return list(map(values.__getitem__, indexes))

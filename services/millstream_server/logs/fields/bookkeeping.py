@@ -30,7 +30,7 @@ def without_bookkeeping(fields_json: str, *, is_span: bool, nested: Sequence[str
     members of the ``nested`` objects are filtered too. The other values keep their spelling."""
     try:
         members = msgspec.json.decode(fields_json, type=dict[str, msgspec.Raw])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return fields_json
     kept = {name: raw for name, raw in members.items() if not is_bookkeeping(name, is_span=is_span)}
     for name in kept.keys() & nested:

@@ -307,7 +307,7 @@ def _remove(fields: Fields, path: tuple[str, ...]) -> None:
 def _encoded(fields: dict[str, Any]) -> str:
     try:
         return _JSON.encode(fields).decode()
-    except (UnicodeEncodeError, RecursionError):
+    except UnicodeEncodeError, RecursionError:
         return _JSON.encode(_encodable(fields, _DEPTH_KEPT)).decode()
 
 

@@ -16,7 +16,7 @@ def zone_named(name: str) -> tzinfo:
         return timezone(-offset if match[1] == "-" else offset)
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise ValueError(
             f"{name} is unknown: use a name such as Europe/Berlin or UTC, or an offset such as "
             "+02:00"

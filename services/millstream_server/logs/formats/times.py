@@ -198,7 +198,7 @@ def _minute_start(
                 if own_zone:
                     start = _in_own_zone(start, own_zone.strip())
                 start_ns = int(start.timestamp()) * SECOND_NS
-            except (ValueError, OverflowError, ZoneInfoNotFoundError, OSError):
+            except ValueError, OverflowError, ZoneInfoNotFoundError, OSError:
                 continue
             if written or (day is not None and start_ns < (day + 2) * _DAY_NS):
                 return start_ns

@@ -16,7 +16,7 @@ retry waits for that task, and is stored itself unless the task has stored every
 import asyncio
 from collections.abc import Awaitable, Callable
 from hashlib import sha256
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream.transport.tracebacks import release_traceback
 from millstream_protocol.errors import ServiceError
@@ -30,8 +30,6 @@ from millstream_server.runtime.transport.client_tasks import start_subtask
 # Hashing this much takes less than a millisecond.
 _ON_LOOP_BYTES_MAX = 256 * 1024
 _KEY_BYTES = 16
-
-_Response = TypeVar("_Response")
 
 
 class Attempt:
@@ -70,14 +68,14 @@ class RetryFilter:
         self._lost: LostResponses[Attempt] = LostResponses()
         self._abandoned: set[asyncio.Task[Any]] = set()
 
-    async def store_once(
+    async def store_once[Response](
         self,
         caller: Caller,
         topic: str,
         content: bytes,
         memory_bytes: int,
-        write: Callable[[LineWriter, Attempt], Awaitable[_Response]],
-    ) -> _Response | None:
+        write: Callable[[LineWriter, Attempt], Awaitable[Response]],
+    ) -> Response | None:
         """Return the result of ``write``, or None for a retry. ``topic`` is empty if the content
         determines the topics. Raises ServiceError."""
         if caller.deadline_s is not None:
@@ -99,15 +97,15 @@ class RetryFilter:
             release_traceback(task)
             raise
 
-    async def _run(
+    async def _run[Response](
         self,
         attempt: Attempt,
         caller: Caller,
         topic: str,
         content: bytes,
         memory_bytes: int,
-        write: Callable[[LineWriter, Attempt], Awaitable[_Response]],
-    ) -> _Response | None:
+        write: Callable[[LineWriter, Attempt], Awaitable[Response]],
+    ) -> Response | None:
         key = b""
         try:
             with self.store.writer(caller, memory_bytes, self._shared) as writer:

@@ -6,7 +6,7 @@ Most masks leave most columns as they are, so the masks of a topic share these f
 import weakref
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -15,7 +15,6 @@ from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.masking.binary import may_have_binary
 
-_Form = TypeVar("_Form")
 # A hint such as ``a[^z]*`` may run through all later items, so one search covers only this many.
 _SEARCHED_ITEMS_MAX = 64
 # Arrays cannot be hashed, so the key is their id.
@@ -69,13 +68,13 @@ class EncodedHeaders:
         self.value_codes, self.values = _encoded(self.pairs.field(1))
 
 
-def form_of(array: pa.Array, build: Callable[[pa.Array], _Form]) -> _Form:
+def form_of[Form](array: pa.Array, build: Callable[[pa.Array], Form]) -> Form:
     """Return the one form of an array, which is kept for as long as the array exists."""
     key = id(array)
     if key not in _forms:
         _forms[key] = build(array)
         weakref.finalize(array, _forms.pop, key)
-    form: _Form = _forms[key]
+    form: Form = _forms[key]
     return form
 
 

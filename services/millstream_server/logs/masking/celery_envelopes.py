@@ -13,7 +13,7 @@ def outside_reserved_members(envelope: bytes, findings: list[Finding]) -> list[F
     """Return the findings that are not within one of ``CELERY_MEMBERS`` with the proper form."""
     try:
         spans = list(_reserved_spans(envelope))
-    except (ValueError, RecursionError):  # The transport has not written this value.
+    except ValueError, RecursionError:  # The transport has not written this value.
         return findings
     return [
         finding

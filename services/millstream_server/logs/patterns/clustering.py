@@ -8,7 +8,6 @@ the template ``cache cleared in <*>``.
 
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Sequence
-from typing import TypeVar
 
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.vocabulary import (
@@ -19,9 +18,8 @@ from millstream_server.logs.patterns.vocabulary import (
 )
 from millstream_server.logs.patterns.words import WILDCARD, Phrase, Words, with_wildcards
 
-T = TypeVar("T")
 #: A computation that yields after each small step, so that its caller can pause it.
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 
 # This many values can change together, such as a city and its country.
 _JOINT_VALUES_MAX = 4

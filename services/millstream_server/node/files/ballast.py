@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import structlog
 
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
-from millstream_server.runtime.system.interfaces import File, Files, T
+from millstream_server.runtime.system.interfaces import File, Files
 
 FILE_NAME = "ballast"
 _log = structlog.get_logger()
@@ -100,7 +100,7 @@ class Ballast:
             return True
         return False
 
-    def _retry(self, kept_bytes: int, operation: Callable[[], T]) -> T:
+    def _retry[T](self, kept_bytes: int, operation: Callable[[], T]) -> T:
         piece_bytes = _PIECE_BYTES
         while True:
             try:
@@ -123,7 +123,7 @@ def _is_checkpoint(path: str) -> bool:
 
 
 class _Retry(Protocol):
-    def __call__(self, operation: Callable[[], T], /) -> T: ...
+    def __call__[T](self, operation: Callable[[], T], /) -> T: ...
 
 
 class _RetryingFiles:

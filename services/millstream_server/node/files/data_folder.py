@@ -98,7 +98,7 @@ class DataFolder:
             identity = FolderIdentity(content["cluster_id"], content["node_id"], history_id)
         except OSError as error:
             raise DataFolderError(f"cannot read {path}: {error.strerror}") from None
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise DataFolderError(f"{path} is corrupt: restore it or use another folder") from None
         if version > FORMAT_VERSION:
             raise DataFolderError(

@@ -9,7 +9,6 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
@@ -26,8 +25,6 @@ _WAIT_MS_MAX = 30_000
 _SCAN_RUN_BYTES = 256 * 1024
 # The offsets of a look-up may be far apart, so it reads little more than the batch of each one.
 _LOOK_UP_RUN_BYTES = 4 * 1024
-
-_Response = TypeVar("_Response")
 
 
 class _Waiter:
@@ -211,14 +208,14 @@ class QueueReads:
 
     # Reading
 
-    async def _read_on_pool(
+    async def _read_on_pool[Response](
         self,
         replica: Replica,
         isolation: Isolation,
         offset: int,
         run_bytes: int,
-        read: Callable[[BatchSource], _Response],
-    ) -> _Response:
+        read: Callable[[BatchSource], Response],
+    ) -> Response:
         cache = self._cache.content()
         source = BatchSource(self._reader, replica, isolation, cache, run_bytes=max(1, run_bytes))
         leader_epoch = replica.state.leader_epoch

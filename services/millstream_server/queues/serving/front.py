@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from copy import copy
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
 
@@ -42,7 +42,6 @@ from millstream_server.runtime.rpc.table import CallTable
 if TYPE_CHECKING:
     from millstream_server.queues.coordinator.coordinator import QueueCoordinator
 
-_Response = TypeVar("_Response", bound=Message)
 
 # A call that is safe to retry is also sent again if its outcome is unknown.
 _ANY_FAILOVER = GROUP_MOVES | {Reason.UNAVAILABLE}
@@ -279,32 +278,32 @@ class QueueFront:
 
     # Routing
 
-    async def _call(
+    async def _call[Response: Message](
         self,
         method: str,
         request: Any,
         caller: Caller,
-        response_type: type[_Response],
-        here: Callable[[QueueCoordinator], Awaitable[_Response]],
+        response_type: type[Response],
+        here: Callable[[QueueCoordinator], Awaitable[Response]],
         retried: Collection[Reason] = GROUP_MOVES,
-    ) -> _Response:
+    ) -> Response:
         """Serve a call with ``here`` if this node is the queue's coordinator, or forward it."""
 
-        async def ask(owner: NodeState | None) -> _Response:
+        async def ask(owner: NodeState | None) -> Response:
             if owner is None:
                 return await here(self._own_coordinator())
             return response_type.FromString(await self._forward(owner, method, request, caller))
 
         return await self._route(request.group_id, caller, ask, retried)
 
-    async def _route(
+    async def _route[Response: Message](
         self,
         group_id: str,
         caller: Caller,
-        ask: Callable[[NodeState | None], Awaitable[_Response]],
+        ask: Callable[[NodeState | None], Awaitable[Response]],
         retried: Collection[Reason],
         poll_ms: int = 0,
-    ) -> _Response:
+    ) -> Response:
         if caller.direct:
             await ensure_queue_shards(self._plane, self._config.coordinator_wait_ms)
             return await ask(None)

@@ -2,11 +2,9 @@
 
 from collections.abc import Iterator
 from heapq import heappop, heappush
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from millstream_protocol.v1 import queue_record_pb2 as pb
-
-T = TypeVar("T")
 
 
 class Part(NamedTuple):
@@ -17,7 +15,7 @@ class Part(NamedTuple):
     value: bytes | None
 
 
-class Slots(Generic[T]):
+class Slots[T]:
     """Numbers the parts of one kind, and remembers which have changed. Numbers are used again,
     because every deleted key leaves a tombstone that each replay must read."""
 

@@ -5,7 +5,7 @@ later than the client's deadline. ``Callers.identify`` restores the caller on th
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -22,7 +22,6 @@ from millstream_server.runtime.rpc.callers import (
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.transport.forwarding import CLIENT
 
-_Response = TypeVar("_Response")
 # Up to this size, a call carries all of the client's user groups, so that an open stream also
 # follows the ACLs that are added later. Above it, the call carries only those that an ACL names.
 _ALL_GROUPS_BYTES_MAX = 1024
@@ -64,14 +63,14 @@ def _encoded_groups(caller: Caller) -> bytes:
     return encoded
 
 
-async def forward(
-    method: Callable[..., Awaitable[_Response]],
+async def forward[Response](
+    method: Callable[..., Awaitable[Response]],
     request: Any,
     caller: Caller | None,
     timeout_s: float,
     *,
     if_unimplemented: str = "",
-) -> _Response:
+) -> Response:
     """Call a unary method of another node on behalf of ``caller``. Raises ServiceError. If the node
     lacks the method, the error is UNSUPPORTED with the message ``if_unimplemented``, if given."""
     try:

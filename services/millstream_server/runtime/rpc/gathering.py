@@ -8,11 +8,8 @@ all of this. ``gathering_rules`` decides which requests wait.
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from millstream_server.runtime.rpc.gathering_rules import Sender, WaitRules
-
-_Result = TypeVar("_Result")
 
 
 class Gathering:
@@ -25,13 +22,13 @@ class Gathering:
         self._waiters: list[asyncio.Future[None]] = []
         self._timer: asyncio.TimerHandle | None = None
 
-    async def run(
+    async def run[Result](
         self,
         peer: str,
         size_bytes: int,
         timeout_s: float | None,
-        serve: Callable[[], Awaitable[_Result]],
-    ) -> _Result:
+        serve: Callable[[], Awaitable[Result]],
+    ) -> Result:
         """Serve a request of the connection with the address ``peer``, now or after a wait."""
         sender = self._senders[peer]
         now_s = self._loop.time()

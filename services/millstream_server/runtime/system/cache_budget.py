@@ -7,10 +7,8 @@ share, so a long scan, which fills the cache of columns, cannot evict all summar
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 from weakref import WeakKeyDictionary
-
-T = TypeVar("T")
 
 
 class BudgetedCache(Protocol):
@@ -49,7 +47,7 @@ class CacheBudget:
 PROCESS_BUDGET = CacheBudget(80 << 20)
 
 
-class LruCache(Generic[T]):
+class LruCache[T]:
     """The most recently used values."""
 
     def __init__(self, weight: int = 1, budget: CacheBudget = PROCESS_BUDGET) -> None:

@@ -7,16 +7,14 @@ long search, each of 100 ms.
 
 from collections import deque
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
 # Usage counts half after this much further work. A new owner has precedence for about as long.
 _HALF_LIFE_S = 1.0
 # Less usage is forgotten, so even a constant stream of new owners cannot starve an old one.
 _NEGLIGIBLE_S = 0.0001
 
 
-class FairQueue(Generic[T]):
+class FairQueue[T]:
     """The tasks of one owner keep their order."""
 
     def __init__(self) -> None:

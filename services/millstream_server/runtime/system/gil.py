@@ -3,8 +3,6 @@
 import time
 from collections.abc import Iterable, Iterator
 
-from millstream_server.runtime.system.interfaces import T
-
 # The bounds of the work between two pauses. The upper one is the interpreter's switch interval.
 _WORK_S_MIN = 0.000_2
 _WORK_S_MAX = 0.005
@@ -13,7 +11,7 @@ _PAUSE_S = 0.000_05
 _SLICE_BYTES = 128 * 1024
 
 
-def sharing_gil(items: Iterable[T]) -> Iterator[T]:
+def sharing_gil[T](items: Iterable[T]) -> Iterator[T]:
     """Yield the items, and release the GIL frequently. Otherwise the event loop would wait 5 ms for
     it after each system call, of which a single request makes several.
 

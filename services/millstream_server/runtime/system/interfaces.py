@@ -6,11 +6,9 @@ not bypass them.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from millstream_metadata.clock.timeline import Timeline
-
-T = TypeVar("T")
 
 
 class Clock(Protocol):
@@ -132,7 +130,7 @@ def run_in_turn(jobs: Sequence[Callable[[], None]]) -> None:
 class Executor(Protocol):
     """Runs blocking jobs outside the event loop, one after another, in the order of submission."""
 
-    def submit(
+    def submit[T](
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
         """Run ``job``, then call ``done(result, error)`` on the event loop. Exactly one of the two

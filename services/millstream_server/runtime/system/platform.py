@@ -324,7 +324,7 @@ def cpu_limit(process_folder: Path) -> float:
     Returns infinity if there is none, or if the system does not show it."""
     try:
         return min(map(_cpu_quota, _cgroups(process_folder, "cpu")), default=math.inf)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return math.inf
 
 
@@ -341,7 +341,7 @@ def memory_limit(process_folder: Path) -> float:
     """Like ``cpu_limit``, for the bytes of memory."""
     try:
         return min(map(memory_quota, _cgroups(process_folder, "memory")), default=math.inf)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return math.inf
 
 
@@ -350,7 +350,7 @@ def memory_cgroups(process_folder: Path = Path("/proc/self")) -> list[Path]:
     try:
         found = _cgroups(process_folder, "memory")
         return [cgroup for cgroup in found if memory_quota(cgroup) < _physical_memory_bytes()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from millstream_metadata.clock.timeline import Timeline
-from millstream_server.runtime.system.interfaces import DirectoryLock, File, T, run_in_turn
+from millstream_server.runtime.system.interfaces import DirectoryLock, File, run_in_turn
 from millstream_server.runtime.system.platform import (
     SESSION_CLOCK,
     WRITE_BUFFERS_MAX,
@@ -150,7 +150,7 @@ class SystemFiles:
         failing disk."""
         try:
             os.stat(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         return True
 
@@ -274,7 +274,7 @@ class ThreadExecutor:
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
-    def submit(
+    def submit[T](
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
         """Queue a job for the thread. ``done`` is called on the event loop."""

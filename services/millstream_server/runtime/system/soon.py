@@ -3,10 +3,6 @@ iteration share that work."""
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 # A job may add further jobs: for example, a write is followed by its pushes. After these passes
 # the event loop reads its sockets again.
@@ -28,7 +24,7 @@ class Soon:
             self._scheduled = True
             self._loop.call_soon(self._run)
 
-    def after(self, handle: Callable[[T], R], message: T) -> R:
+    def after[T, R](self, handle: Callable[[T], R], message: T) -> R:
         """Handle a message, and then run the jobs that it has added within this call. This saves
         an event loop iteration if later messages would not share those jobs."""
         if self._scheduled:

@@ -43,6 +43,6 @@ def format_timestamp(timestamp_ms: int) -> str:
     """A point in time as ISO 8601 in UTC with milliseconds."""
     try:
         moment = datetime.fromtimestamp(timestamp_ms / 1000, UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return str(timestamp_ms)
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -5,22 +5,21 @@ import asyncio
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream.transport.tracebacks import release_traceback, without_tracebacks
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.transport.time_budget import Share
 
-_Result = TypeVar("_Result")
 _share: ContextVar[Share | None] = ContextVar("share", default=None)
 
 
-def start_client_task(
+def start_client_task[Result](
     share: Share,
-    work: Coroutine[Any, Any, _Result],
+    work: Coroutine[Any, Any, Result],
     loop: asyncio.AbstractEventLoop | None = None,
     expected_s: float = 0.0,
-) -> asyncio.Task[_Result]:
+) -> asyncio.Task[Result]:
     """Run a new request of a client as a task. Passing the running loop saves a system call.
     ``Share.queue`` explains ``expected_s``."""
     context = copy_context()
@@ -35,7 +34,7 @@ def current_share() -> Share | None:
     return _share.get()
 
 
-def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
+def start_subtask[Result](work: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
     """Start a task within the share of the calling task. If the caller works for no client, the
     new task is an ordinary one."""
     share = _share.get()
@@ -44,7 +43,7 @@ def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
     )
 
 
-async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+async def results_of[Result](calls: Sequence[Coroutine[Any, Any, Result]]) -> list[Result]:
     """Run calls concurrently, within the client's share of the time budget. If any fail, the error
     of the first is raised after all have finished."""
     tasks = [start_subtask(call) for call in calls]
@@ -92,7 +91,7 @@ class _Turn:
         self._new = new
         self._expected_s = expected_s
 
-    def __await__(self) -> Generator["_Turn", None, None]:
+    def __await__(self) -> Generator["_Turn"]:
         yield self
 
     def get_loop(self) -> asyncio.AbstractEventLoop:
@@ -119,7 +118,7 @@ class _Turn:
         return False
 
 
-class _MeteredCoroutine(Coroutine[Any, Any, _Result]):
+class _MeteredCoroutine[Result](Coroutine[Any, Any, Result]):
     """Runs a step of a coroutine if the budget allows it, and otherwise waits for a turn first.
 
     A task that is cancelled, usually because its client has disconnected, keeps no traceback.
@@ -130,7 +129,7 @@ class _MeteredCoroutine(Coroutine[Any, Any, _Result]):
     def __init__(
         self,
         share: Share,
-        work: Coroutine[Any, Any, _Result],
+        work: Coroutine[Any, Any, Result],
         *,
         new: bool,
         expected_s: float = 0.0,
@@ -174,5 +173,5 @@ class _MeteredCoroutine(Coroutine[Any, Any, _Result]):
     def close(self) -> None:
         self._work.close()
 
-    def __await__(self) -> Generator[Any, None, _Result]:
+    def __await__(self) -> Generator[Any, None, Result]:
         raise TypeError("only a task can run a metered coroutine")

@@ -7,7 +7,6 @@ import socket
 import ssl
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import TypeVar
 
 from millstream.transport.resolver import split_address
 from millstream_server.runtime.system.background_tasks import BackgroundTasks
@@ -26,7 +25,6 @@ _NOT_LISTENING = (errno.EBADF, errno.EINVAL)
 # After these errors (no descriptors or no memory), connections wait in the backlog until a retry.
 _OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _RESOURCES_RETRY_S = 0.5
-_Connection = TypeVar("_Connection", bound=asyncio.BaseProtocol)
 
 
 def bind_sockets(address: str, kind: socket.SocketKind) -> list[socket.socket]:
@@ -89,10 +87,10 @@ class TcpListener:
         self._limiter: ConnectionLimiter | None = None
         self.port: int = self._sockets[0].getsockname()[1]
 
-    def start(
+    def start[Connection: asyncio.BaseProtocol](
         self,
-        new_connection: Callable[[], _Connection],
-        on_failed: Callable[[_Connection], None],
+        new_connection: Callable[[], Connection],
+        on_failed: Callable[[Connection], None],
         limiter: ConnectionLimiter | None = None,
     ) -> None:
         """Start accepting connections. ``on_failed`` is called with each connection that could not
@@ -155,10 +153,10 @@ class TcpListener:
             raise
         return min(_ACCEPTED_TOGETHER, self._limiter.space)
 
-    async def _set_up(
+    async def _set_up[Connection: asyncio.BaseProtocol](
         self,
-        new_connection: Callable[[], _Connection],
-        on_failed: Callable[[_Connection], None],
+        new_connection: Callable[[], Connection],
+        on_failed: Callable[[Connection], None],
         endpoint: socket.socket,
     ) -> None:
         """Set up an accepted connection, including the TLS handshake if TLS is enabled."""

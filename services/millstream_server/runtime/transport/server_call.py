@@ -7,7 +7,7 @@ import inspect
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from types import CoroutineType
-from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
+from typing import Any, NoReturn, Protocol, cast
 
 import grpc
 
@@ -65,10 +65,7 @@ class CallStream(Protocol):
         """Send a message, and wait while too much data is queued."""
 
 
-_Stream = TypeVar("_Stream", bound=CallStream)
-
-
-class CallConnection(Protocol[_Stream]):
+class CallConnection[StreamType: CallStream](Protocol):
     """The interface that a call needs from its connection."""
 
     loop: asyncio.AbstractEventLoop
@@ -81,12 +78,12 @@ class CallConnection(Protocol[_Stream]):
     def auth_context(self) -> Mapping[str, Iterable[bytes]]:
         """The names in the peer's certificate."""
 
-    def send_headers(self, stream: _Stream, metadata: Fields) -> None:
+    def send_headers(self, stream: StreamType, metadata: Fields) -> None:
         """Send the response headers, which precede the first message."""
 
     def send_status(
         self,
-        stream: _Stream,
+        stream: StreamType,
         code: grpc.StatusCode,
         details: str,
         metadata: Fields,
@@ -94,21 +91,21 @@ class CallConnection(Protocol[_Stream]):
     ) -> None:
         """End the stream with a status. ``trailers_only`` is True if no headers were sent."""
 
-    def call_ended(self, call: "ServerCall[_Stream]") -> None:
+    def call_ended(self, call: "ServerCall[StreamType]") -> None:
         """The handler has returned, and the status is sent."""
 
 
-class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
+class ServerCall[StreamType: CallStream](grpc.aio.ServicerContext[Any, Any]):
     """One call on the server. Implements ``grpc.aio.ServicerContext``."""
 
     def __init__(
         self,
-        connection: CallConnection[_Stream],
+        connection: CallConnection[StreamType],
         method: str,
         fields: Fields,
         timeout_s: float | None,
     ) -> None:
-        self.stream: _Stream
+        self.stream: StreamType
         self.method = method
         self.task: asyncio.Task[None] | None = None
         self._connection = connection

@@ -3,7 +3,6 @@
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from millstream.transport.serial_thread import SerialThread
 from millstream_protocol.errors import Reason, ServiceError
@@ -12,8 +11,6 @@ _ON_LOOP_BYTES_MAX = 4 * 1024
 # The sizes that separate small, medium and large messages. There are only three classes, because
 # each busy thread competes with the event loop for the GIL.
 _CLASS_BOUNDS_BYTES = (512 * 1024, 6 * 1024 * 1024)
-
-_Result = TypeVar("_Result")
 
 
 class ThreadedConverter:
@@ -30,16 +27,16 @@ class ThreadedConverter:
         self._threads = [SerialThread("web-converter") for _ in range(len(self._bounds) + 1)]
         self._free_bytes = dict.fromkeys(self._threads, waiting_bytes_max)
 
-    async def request(
-        self, convert: Callable[[bytes], _Result], data: bytes, *, slow: bool = False
-    ) -> _Result:
+    async def request[Result](
+        self, convert: Callable[[bytes], Result], data: bytes, *, slow: bool = False
+    ) -> Result:
         """Convert a request; a ``slow`` one uses a thread even if it is small. Raises
         ServiceError THROTTLED if too many requests are queued (invariant 40, bounded memory)."""
         if len(data) > _ON_LOOP_BYTES_MAX and len(data) > self._free_bytes[self._thread_for(data)]:
             raise ServiceError(Reason.THROTTLED, "too many large requests are waiting: try again")
         return await (self._on_thread if slow else self.run)(convert, data)
 
-    async def run(self, convert: Callable[[bytes], _Result], data: bytes) -> _Result:
+    async def run[Result](self, convert: Callable[[bytes], Result], data: bytes) -> Result:
         """Convert a message, regardless of the length of the queue."""
         if len(data) <= _ON_LOOP_BYTES_MAX:
             return convert(data)
@@ -48,7 +45,7 @@ class ThreadedConverter:
     def _thread_for(self, data: bytes) -> SerialThread:
         return self._threads[bisect_left(self._bounds, len(data))]
 
-    async def _on_thread(self, convert: Callable[[bytes], _Result], data: bytes) -> _Result:
+    async def _on_thread[Result](self, convert: Callable[[bytes], Result], data: bytes) -> Result:
         thread = self._thread_for(data)
         self._free_bytes[thread] -= len(data)
         try:

@@ -65,7 +65,7 @@ def _merges(document: dict[str, Any], message: Any, strict: bool) -> bool:
     value, which may be a secret."""
     try:
         json_format.ParseDict(document, message, ignore_unknown_fields=not strict)
-    except (ValueError, OverflowError, json_format.ParseError):
+    except ValueError, OverflowError, json_format.ParseError:
         return False
     return True
 

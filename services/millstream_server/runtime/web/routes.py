@@ -1,15 +1,11 @@
 """A table of HTTP routes, which selects the handlers of a request. This module does no I/O."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Generic, TypeVar
 
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.transport.exchange import HttpRequest
-
-# The object through which a port's handlers read a request and respond to it.
-_Context = TypeVar("_Context")
 
 
 class HttpError(Exception):
@@ -20,29 +16,29 @@ class HttpError(Exception):
         self.error = ServiceError(reason, message)
 
 
-class HttpRoute(Struct, Generic[_Context], frozen=True):
-    """One row of a route table."""
+class HttpRoute[Context](Struct, frozen=True):
+    """One row of a route table. Its handlers read a request and respond through a ``Context``."""
 
     #: A path without a query, or a function that recognizes the route's requests.
     match: str | Callable[[HttpRequest], bool]
     #: By HTTP method. The port responds to other methods with 405.
-    handlers: Mapping[bytes, Callable[[_Context], Awaitable[None]]]
+    handlers: Mapping[bytes, Callable[[Context], Awaitable[None]]]
     #: Sends and reports an error, if the route's protocol does not use the port's format for it.
-    reject: Callable[[_Context, HttpError], None] | None = None
+    reject: Callable[[Context, HttpError], None] | None = None
     #: Accepts an origin that the port would reject, given the request's authority.
     accepts_origin: Callable[[str, str], bool] | None = None
 
 
-class RouteTable(Generic[_Context]):
+class RouteTable[Context]:
     """Selects the route with the request's path, or else the first route that recognizes it."""
 
-    def __init__(self, *routes: HttpRoute[_Context]) -> None:
+    def __init__(self, *routes: HttpRoute[Context]) -> None:
         """The last route must match ``any_request``."""
         assert routes[-1].match is any_request
         self._by_path = {route.match: route for route in routes if isinstance(route.match, str)}
         self._others = [(route.match, route) for route in routes if callable(route.match)]
 
-    def find(self, request: HttpRequest) -> HttpRoute[_Context]:
+    def find(self, request: HttpRequest) -> HttpRoute[Context]:
         """Return the route of a request."""
         return self._by_path.get(path_of(request)) or next(
             route for matches, route in self._others if matches(request)

@@ -8,7 +8,7 @@ because its block is large.
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from itertools import repeat
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -27,8 +27,6 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.limits import TextBudget
 from millstream_server.schemas.decoding.records import BINARY_KEY_BYTES, Decoders, decode_part
-
-_Decoded = TypeVar("_Decoded")
 
 #: A column has at most this much text before its last value.
 COLUMN_BYTES_MAX = 32 << 20
@@ -114,9 +112,9 @@ def decode_columns(
     return DecodedColumns(key_lines, lines, is_event, has_decoded_key, is_unreadable, unknown, used)
 
 
-def in_pieces(
-    rows: range, decode: Callable[[slice], _Decoded], *, backwards: bool = False
-) -> Iterator[tuple[range, _Decoded]]:
+def in_pieces[Decoded](
+    rows: range, decode: Callable[[slice], Decoded], *, backwards: bool = False
+) -> Iterator[tuple[range, Decoded]]:
     """Yield consecutive pieces of some rows with their results. A piece is divided further if
     ``decode`` raises TooMuchTextError."""
     try:

@@ -42,7 +42,7 @@ class Decoder:
     def _text(self) -> _Text:
         try:
             return _compile(self.schema)
-        except (RecursionError, OverflowError):
+        except RecursionError, OverflowError:
             problem = "its schema is nested too deeply"
         except ImportError:  # A command can run without the server's libraries.
             problem = "decoding it needs a library: pip install 'millstream[avro]'"
@@ -75,6 +75,6 @@ def _json_text(framed: Framed, allowance: Allowance) -> bytes:
     """The payload is its own text. It is not validated against the schema."""
     try:
         _check_json(framed.rest.decode())
-    except (UnicodeDecodeError, msgspec.DecodeError):
+    except UnicodeDecodeError, msgspec.DecodeError:
         raise ValueError("it is not JSON in UTF-8") from None
     return framed.rest

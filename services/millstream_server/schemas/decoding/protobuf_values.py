@@ -123,7 +123,7 @@ class Converters:
         try:
             descriptor = pool.FindMessageTypeByName(url.rpartition("/")[2])
             content = self.read(GetMessageClass(descriptor), payload, allowance)
-        except (KeyError, DecodeError):
+        except KeyError, DecodeError:
             return members
         is_plain = notation_of(descriptor) is None and descriptor.full_name != _ANY
         return {"@type": url, **(content if is_plain else {"value": content})}

@@ -1,19 +1,16 @@
 """Runs a worker's task until the worker has had the schemas of its records."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_server.schemas.decoding.registry import RegistryNeeded
 
-_Result = TypeVar("_Result")
-
 #: Runs a task with a revision, and with an encoded registry or no bytes. The worker calls
 #: ``KnownSchemas.update`` and ``at`` with them. Raises RegistryNeeded if the worker did.
-Attempt = Callable[[int, bytes], Awaitable[_Result]]
+type Attempt[Result] = Callable[[int, bytes], Awaitable[Result]]
 
 
-async def supplied(attempt: Attempt[_Result], registry: SchemaRegistry) -> _Result:
+async def supplied[Result](attempt: Attempt[Result], registry: SchemaRegistry) -> Result:
     """Send the registry only to a worker that needs it, so that logs never pay for it."""
     try:
         return await attempt(registry.revision, b"")
@@ -32,9 +29,9 @@ class SchemaSupply:
         self._registry = registry
         self._catch_up = catch_up
 
-    async def run(
-        self, attempt: Attempt[_Result], met_unknown: Callable[[_Result], bool]
-    ) -> _Result:
+    async def run[Result](
+        self, attempt: Attempt[Result], met_unknown: Callable[[Result], bool]
+    ) -> Result:
         """Return the result of the last of at most three attempts.
 
         A record can reach this node before its schema does. The schema was registered before the

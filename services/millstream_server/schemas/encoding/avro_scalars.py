@@ -88,7 +88,7 @@ def _float(value: Any, schema: _Schema) -> float:
 def _bytes(value: Any, schema: _Schema) -> bytes:
     try:
         data = base64.b64decode(value, validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise _unexpected("bytes in Base64", value) from None
     if schema["type"] == "fixed" and len(data) != schema["size"]:
         raise ValueError(f"expected {schema['size']} bytes in Base64, not {len(data)}")
@@ -128,7 +128,7 @@ def _big_decimal(value: Any, _: _Schema) -> bytes:
 def _uuid(value: Any, schema: _Schema) -> str | bytes:
     try:
         parsed = UUID(value)
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         raise _unexpected("a UUID", value) from None
     return parsed.bytes if schema["type"] == "fixed" else str(parsed)
 
@@ -136,7 +136,7 @@ def _uuid(value: Any, schema: _Schema) -> str | bytes:
 def _date(value: Any, _: _Schema) -> int:
     try:
         return (date.fromisoformat(value) - _EPOCH.date()).days
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise _unexpected('a date such as "2025-01-31"', value) from None
 
 

@@ -27,7 +27,7 @@ def parse_json(text: str, number: Callable[[str], Any] = Decimal) -> Any:
         raise EncodingError(f"it is not JSON: {error.msg} at column {error.pos + 1}") from None
     except EncodingError:
         raise
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         raise EncodingError("it has a number that is too large") from None
 
 

@@ -6,7 +6,7 @@ gets a second meaning (invariant 70, an id has one meaning).
 
 from collections import ChainMap
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from uuid import UUID
 
 from millstream_metadata.schemas import content_of
@@ -25,9 +25,6 @@ from millstream_server.schemas.registry.versions import (
     editable_subject,
     find_version,
 )
-
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 
 def plan_import(
@@ -65,7 +62,9 @@ def plan_import(
     return ChangeSchemas(schemas=added.values(), subjects=changed.values())
 
 
-def overlaid(stored: Mapping[_Key, _Value], staged: dict[_Key, _Value]) -> Mapping[_Key, _Value]:
+def overlaid[Key, Value](
+    stored: Mapping[Key, Value], staged: dict[Key, Value]
+) -> Mapping[Key, Value]:
     """Return a view of both mappings, which follows the later changes of ``staged``."""
     return ChainMap(staged, cast(Any, stored))
 

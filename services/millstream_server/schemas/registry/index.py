@@ -9,16 +9,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from itertools import islice, takewhile
-from typing import TypeVar
 
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.v1.schema_record_pb2 import SchemaRecord, SubjectRecord, SubjectVersion
 
 #: Each schema and subject counts as this much more than its size, for its objects in memory.
 RECORD_OVERHEAD_BYTES = 200
-
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 
 def stored_bytes(record: SchemaRecord | SubjectRecord) -> int:
@@ -112,6 +108,8 @@ class IndexedRegistry:
         return sorted(self.subjects)
 
 
-def _extend(index: dict[_Key, tuple[_Value, ...]], added: Mapping[_Key, list[_Value]]) -> None:
+def _extend[Key, Value](
+    index: dict[Key, tuple[Value, ...]], added: Mapping[Key, list[Value]]
+) -> None:
     for key, values in added.items():
         index[key] = (*index.get(key, ()), *values)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Generator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qs, unquote_to_bytes
 from uuid import UUID
 
@@ -25,8 +25,6 @@ _INTEGER = re.compile(r"-?[0-9]{1,18}")
 _DEFAULT_CONTEXT = ":.:"
 _ALL_CONTEXTS = ":*:"
 _CONTEXT = re.compile(r":\.[^:]+(:|$)")
-
-_Body = TypeVar("_Body")
 
 
 class RestRequest:
@@ -117,7 +115,7 @@ class RestRequest:
         limit = self._integer("limit")
         return slice(offset, offset + limit if limit > 0 else None)
 
-    def body(self, kind: type[_Body]) -> _Body:
+    def body[Body](self, kind: type[Body]) -> Body:
         """Decode the JSON body."""
         if len(self._body) > JSON_BYTES_MAX:
             problem = f"the body has {len(self._body)} bytes, but the limit is {JSON_BYTES_MAX}"

@@ -1,7 +1,7 @@
 """Translates the requests below ``/config`` and ``/mode``. This module does no I/O."""
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream.v1 import schema_service_pb2 as pb
 from millstream_server.schemas.registry.errors import Failure
@@ -18,8 +18,6 @@ _MODES = {
 }
 _LEVEL_NAMES = {number: name for name, number in _LEVELS.items()}
 _MODE_NAMES = {number: name for name, number in _MODES.items()}
-
-_Choice = TypeVar("_Choice")
 
 
 def get_config(request: RestRequest) -> Steps:
@@ -104,7 +102,9 @@ def _config_fields(
     return fields
 
 
-def _chosen(field: str, value: object, choices: Mapping[str, _Choice], failure: Failure) -> _Choice:
+def _chosen[Choice](
+    field: str, value: object, choices: Mapping[str, Choice], failure: Failure
+) -> Choice:
     if isinstance(value, str) and value.upper() in choices:
         return choices[value.upper()]
     raise failure.error(f'the field "{field}" must be one of {", ".join(choices)}')

@@ -6,7 +6,6 @@ its subject once all brokers have it. No record with its id can then reach a pol
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -23,8 +22,6 @@ from millstream_server.schemas.registry.index import IndexedRegistry
 from millstream_server.schemas.registry.limits import check_limits
 from millstream_server.schemas.registry.permissions import SchemaPermissions
 from millstream_server.security.authorization.authorizer import Authorizer
-
-_Response = TypeVar("_Response")
 
 #: Waits until the policies of all brokers have the committed schemas. Raises ServiceError.
 ConfirmSchemas = Callable[[], Awaitable[None]]
@@ -64,9 +61,9 @@ class SchemaStore:
         permissions = SchemaPermissions(caller, self._authorizer.index, self._index)
         return SchemaView(self._index, permissions, image.controller_epoch, is_current)
 
-    async def read(
-        self, respond: Callable[[SchemaView], Awaitable[_Response]], caller: Caller
-    ) -> _Response:
+    async def read[Response](
+        self, respond: Callable[[SchemaView], Awaitable[Response]], caller: Caller
+    ) -> Response:
         """Return the result of ``respond`` for a current view.
 
         If the quorum does not respond at once, ``respond`` first gets the node's own image, so that
@@ -79,19 +76,19 @@ class SchemaStore:
             await current_image(self._plane)
         return await respond(self.view(caller))
 
-    async def change(
+    async def change[Response](
         self,
-        plan: Callable[[SchemaView], tuple[ChangeSchemas, _Response]],
+        plan: Callable[[SchemaView], tuple[ChangeSchemas, Response]],
         caller: Caller,
         *,
         validate_only: bool = False,
-    ) -> _Response:
+    ) -> Response:
         """Commit the change that ``plan`` returns unless it is empty, and return its response. If
         another broker has changed the registry meanwhile, or once all brokers have the new
         schemas, ``plan`` is called again."""
         confirmed_ids: set[int] = set()
 
-        async def prepare(_: Image) -> tuple[ExecuteRequest | None, tuple[_Response, set[int]]]:
+        async def prepare(_: Image) -> tuple[ExecuteRequest | None, tuple[Response, set[int]]]:
             view = self.view(caller)
             change, response = plan(view)
             check_limits(view.index, change, view.permissions.owner)

@@ -134,7 +134,7 @@ class _Reader:
         convert = own.convert
         try:
             value = convert(stored) if convert else stored
-        except (ValueError, EOFError):
+        except ValueError, EOFError:
             raise MalformedError("a logical type has an invalid value") from None
         if isinstance(value, bytes):
             self.outline.add_bytes(value)

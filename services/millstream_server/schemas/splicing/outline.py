@@ -149,7 +149,7 @@ class Outline:
     def _stored_form(self, token: bytes) -> bytes:
         try:
             string = _decode_string(token)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             raise MalformedError("a replacement is not a valid string") from None
         return string.encode() if self._encode_length else token
 

@@ -45,6 +45,6 @@ def _outliner_for(decoder: Decoder) -> Outliner | None:
             from millstream_server.schemas.splicing.json_schema import JsonOutliner
 
             return JsonOutliner(schema)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return None

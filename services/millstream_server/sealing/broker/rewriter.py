@@ -18,7 +18,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.runtime.system.interfaces import Executor, T
+from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.runtime.system.worker_pool import CANCELLED_S
 from millstream_server.sealing.broker.rules import (
     ample_bytes,
@@ -147,7 +147,7 @@ class SegmentRewriter:
         try:
             while not (await asyncio.wait((running,), timeout=_SPACE_CHECK_S))[0]:
                 await self._check_space(plan, 0)
-        except (ServiceError, OSError):
+        except ServiceError, OSError:
             self._underestimated.add(log)
             running.cancel()
             await asyncio.sleep(2 * CANCELLED_S)  # until the pool has killed the worker
@@ -167,7 +167,7 @@ class SegmentRewriter:
                 raise ServiceError(Reason.DISK_FULL, _NO_SPACE)
             await self._check_space(plan, output_bytes)
 
-    async def _write(self, log: Log, job: Callable[[], T]) -> T | None:
+    async def _write[T](self, log: Log, job: Callable[[], T]) -> T | None:
         context = self._context
         began_s = context.loop_time()
         result = await run_on_writer(context.writer, log, job)

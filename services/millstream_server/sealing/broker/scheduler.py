@@ -378,7 +378,7 @@ class SealingScheduler:
     def _reporting_failure(self, watched: _WatchedReplica, kind: RewriteKind) -> Iterator[None]:
         try:
             yield
-        except (LogGoneError, LogChangedError):
+        except LogGoneError, LogChangedError:
             pass  # The next pass plans again.
         except Exception as error:  # noqa: BLE001 - one log must not stop the sealing of the others
             if not watched.failures.delays(kind, self._context.clock.monotonic_ms()):

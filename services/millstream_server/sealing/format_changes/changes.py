@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from difflib import SequenceMatcher
 from functools import lru_cache
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec import ValidationError
 from msgspec.structs import replace
@@ -25,7 +25,6 @@ from millstream_server.sealing.format_changes.definition import (
 )
 from millstream_server.sealing.format_changes.recording import recorded_table
 
-_Item = TypeVar("_Item", bound=Hashable)
 # JSON encoders escape the other characters.
 _PLAIN = re.compile(r"[ !#-%(-.0-;?-\[\]-~]+")
 # In a literal, 0 stands for any digit. The parser itself puts brackets around a wrapper's time.
@@ -55,7 +54,7 @@ def changes_since(recording: bytes) -> Sequence[TableChange]:
     """Return the differences between a recorded table and the one that the parser uses."""
     try:
         return changes_between(recorded_table(recording), current_table())
-    except (ValidationError, re.error):  # A later release has recorded the table.
+    except ValidationError, re.error:  # A later release has recorded the table.
         return [TableChange()]
 
 
@@ -169,9 +168,9 @@ def _words(texts: Iterable[str], *, are_keys: bool = False) -> tuple[Word, ...]:
     return tuple(Word(text.lower(), are_keys) for text in texts if _PLAIN.fullmatch(text))
 
 
-def _differing(old: Sequence[_Item], new: Sequence[_Item]) -> list[_Item]:
+def _differing[Item: Hashable](old: Sequence[Item], new: Sequence[Item]) -> list[Item]:
     """Return the items that were added, removed or moved. The others have kept their order."""
-    items: list[_Item] = []
+    items: list[Item] = []
     edits = SequenceMatcher(None, old, new, autojunk=False).get_opcodes()
     for kind, old_start, old_end, new_start, new_end in edits:
         if kind != "equal":

@@ -165,7 +165,7 @@ def read_index(
                     *map(Summaries, values, counts, streams, starts, labels, cells, outdated)
                 ]
             return IndexParts(index.bitmaps(), summaries), file.size()
-    except (OSError, UnusableIndexError):
+    except OSError, UnusableIndexError:
         return IndexParts(), 0
 
 

@@ -15,7 +15,7 @@ decompresses the page to its end, and searches take up to 1.24 times, with a med
 (pyarrow 27, 40 MB of each search benchmark, interleaved rounds).
 """
 
-import sys
+from compression import zstd
 from itertools import pairwise
 
 import google_crc32c
@@ -34,11 +34,6 @@ from millstream_server.sealing.parquet.encoding import estimated_ratio, value_fi
 from millstream_server.sealing.parquet.footer import EncodedGroup
 from millstream_server.sealing.parquet.thrift import decode_struct, decode_varint
 from millstream_server.storage.sealed.manifest import PAGE, PAGES_MAX
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 # Each page is compressed on its own. For the lines of 30 services, seven pages in a row group cost
 # 0.7 % of the raw size, 13 pages 1.5 %, and 16 pages 2.7 %.

@@ -33,7 +33,8 @@ def joined_bytes(text: pa.Array, other: pa.Array | None, bytes_type: pa.DataType
 def _is_binary(column: pa.Array) -> Booleans:
     if pa.types.is_list(column.type):
         items = _is_binary(column.values.field(0)) | _is_binary(column.values.field(1))
-        return np.diff(np.append(0, items.cumsum())[headers_of(column).bounds]) > 0
+        has_any: Booleans = np.diff(np.append(0, items.cumsum())[headers_of(column).bounds]) > 0
+        return has_any
     return np.array([not _is_text(item or b"") for item in column.to_pylist()], np.bool_)
 
 

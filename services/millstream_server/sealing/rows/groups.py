@@ -82,7 +82,8 @@ class RecordRows(NamedTuple):
     def _sizes_without_headers(self) -> Numbers:
         keys = strings_of(self.columns[schema.KEY])
         values = strings_of(self.columns[schema.VALUE])
-        return np.diff(keys.bounds.astype(np.int64) + values.bounds) + _ITEM_BYTES
+        sizes: Numbers = np.diff(keys.bounds.astype(np.int64) + values.bounds) + _ITEM_BYTES
+        return sizes
 
 
 def is_full(weight_bytes: int, group_bytes: int) -> bool:

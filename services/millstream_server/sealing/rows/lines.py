@@ -172,7 +172,7 @@ class _Piece(NamedTuple):
         unknown, the row group would stay stale, and every search would ask for a refresh."""
         try:
             decoded = decode_columns(keys, values, headers, schemas)
-        except (RegistryNeeded, TooMuchTextError):
+        except RegistryNeeded, TooMuchTextError:
             raise
         except Exception:  # noqa: BLE001 - the records must be sealed whatever the decoder does
             decoded = decode_columns(keys, values, headers, _Guarded(schemas))

@@ -123,7 +123,7 @@ def _describes(group: RowGroup, rows: Rows) -> bool:
     return bool(
         (group.first_offset, group.next_offset) == (offsets[0], offsets[-1] + 1)
         and group.row_count == len(offsets)
-        and (group.min_sort_ms, group.max_sort_ms) == (sort_ms.min(), sort_ms.max())
+        and (group.min_sort_ms, group.max_sort_ms) == (int(sort_ms.min()), int(sort_ms.max()))
         and covers(group.periods_ms, sort_ms)
         and (group.leader_epoch is None or (epochs == group.leader_epoch).all())
         # Searches and merges skip the keys and the headers that the manifest does not list.

@@ -3,7 +3,6 @@
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import TypeVar
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
@@ -27,8 +26,6 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.search.broker.partition_search import PartitionSearch
 from millstream_server.search.service import Searches
-
-_Response = TypeVar("_Response")
 
 
 class SearchServicer:
@@ -96,9 +93,9 @@ class SearchServicer:
 
         return self._search_stream(query_loki(self._searches, request, caller))
 
-    async def _search_stream(
-        self, responses: AsyncGenerator[_Response, None]
-    ) -> AsyncIterator[_Response]:
+    async def _search_stream[Response](
+        self, responses: AsyncGenerator[Response]
+    ) -> AsyncIterator[Response]:
         with self._streams.opened("search"):
             async with aclosing(responses):
                 async for response in responses:

@@ -4,7 +4,7 @@ import asyncio
 import functools
 import itertools
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -16,8 +16,6 @@ from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.position import PartitionRange
 from millstream_server.search.older_versions.messages_0_4 import ask_leader
-
-_Response = TypeVar("_Response")
 
 # After any other error, a new leader or a second attempt may succeed.
 _FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_DENIED})
@@ -167,13 +165,13 @@ class Leaders:
             return dict.fromkeys(ranges, _failed(error))
         return dict(zip(ranges, response.ranges, strict=True))
 
-    async def _forward(
+    async def _forward[Response](
         self,
         leader: int,
-        method: Callable[..., Awaitable[_Response]],
+        method: Callable[..., Awaitable[Response]],
         request: Any,
         timeout_s: float,
-    ) -> _Response:
+    ) -> Response:
         """Call a leader. Raises ServiceError, which is UNSUPPORTED if the leader is too old."""
         message = f"node {leader} must be upgraded before its partitions can be searched"
         return await forward(method, request, self._caller, timeout_s, if_unimplemented=message)

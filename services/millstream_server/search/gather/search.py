@@ -48,7 +48,7 @@ from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.schema_versions.advice import Uses
 from millstream_server.search.schema_versions.checks import VersionWatch
 
-_Responses = AsyncGenerator[search_pb.SearchResponse, None]
+_Responses = AsyncGenerator[search_pb.SearchResponse]
 
 # The limits for the hits of one scan and of one response. They keep each step of the event loop
 # short.

@@ -26,7 +26,7 @@ def pasted_json_at(text: str, start: int) -> PastedJson | None:
         try:
             value, at = _JSON.raw_decode(text, key.end())
             leaves = list(_leaves(_JSON.decode(key[1]), value))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             break
         closing = _END.match(text, at)
         if not closing or not all(name.isprintable() for name, _ in leaves):

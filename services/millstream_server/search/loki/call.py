@@ -45,7 +45,7 @@ _SERVED = (
 
 async def query_loki(
     searches: Searches, request: QueryLokiRequest, caller: Caller
-) -> AsyncGenerator[QueryLokiResponse, None]:
+) -> AsyncGenerator[QueryLokiResponse]:
     """Yield the parts of the response. Raises ServiceError."""
     is_tail = request.route == "tail"
     # A dashboard sends all its queries at once. An oversized request must not wait in memory.

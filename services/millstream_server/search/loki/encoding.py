@@ -23,7 +23,7 @@ _CHUNK_BYTES = 64 * 1024
 _LEVEL = "detected_level"
 
 
-async def chunks(parts: Iterable[bytes]) -> AsyncGenerator[bytes, None]:
+async def chunks(parts: Iterable[bytes]) -> AsyncGenerator[bytes]:
     """Join parts into chunks that are worth sending, and let other tasks run meanwhile."""
     chunk = bytearray()
     for part in parts:

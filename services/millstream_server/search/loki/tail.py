@@ -39,9 +39,7 @@ async def serve_tail(context: WebContext) -> None:
         await serve_query(context)
 
 
-async def tail_messages(
-    context: QueryContext, parameters: Parameters
-) -> AsyncGenerator[bytes, None]:
+async def tail_messages(context: QueryContext, parameters: Parameters) -> AsyncGenerator[bytes]:
     """Yield the messages. An empty one only shows that the query is running.
 
     Loki's ``delay_for`` waits for late lines. It is not needed here, because new lines are found by

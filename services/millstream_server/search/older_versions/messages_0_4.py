@@ -15,7 +15,7 @@ without a kind.
 
 from collections.abc import Awaitable, Callable
 from copy import copy
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
 from google.protobuf.unknown_fields import UnknownFieldSet
@@ -34,7 +34,6 @@ from millstream_server.search.standing.windows.tally_columns import (
 if TYPE_CHECKING:
     from millstream_server.search.results.samples.functions import Reducer
 
-_Message = TypeVar("_Message", bound=Message)
 _Call = Callable[[pb.SearchSpanRequest], Awaitable[pb.SearchSpanResponse]]
 
 # No node of version 0.4.0 can join a cluster with this metadata version.
@@ -279,12 +278,12 @@ def _unpack_samples(packed: bytes, reducer: "Reducer", samples: pb.ScannedSample
     write_series(samples, reducer, unpacked["series"])
 
 
-def _recast(message: Message, form: type[_Message]) -> _Message:
+def _recast[Form: Message](message: Message, form: type[Form]) -> Form:
     """Parse the bytes of a message as the other form, which keeps the fields that it lacks."""
     return form.FromString(message.SerializeToString())
 
 
-def _common_fields(message: Message, form: type[_Message]) -> _Message:
+def _common_fields[Form: Message](message: Message, form: type[Form]) -> Form:
     """Return the other form of a message, with only the fields that both forms have."""
     result = _recast(message, form)
     result.DiscardUnknownFields()

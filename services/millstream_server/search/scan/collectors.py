@@ -8,7 +8,7 @@ The broker imports this module, so it must not load numpy.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -111,9 +111,9 @@ class ResultKind(NamedTuple):
 
     def new_collector(self, request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
         """Return the collector for one scan."""
-        factory: Callable[[pb.SearchSpanRequest, Term | None], LineCollector]
         factory = getattr(import_module(self.module), self.factory)
-        return factory(request, term)
+        collector: LineCollector = factory(request, term)
+        return collector
 
 
 #: One row for each member of ``SearchSpanRequest.kind``.

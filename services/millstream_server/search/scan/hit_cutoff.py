@@ -7,14 +7,12 @@ each scan therefore selects its rows, reports their times, and *pauses*. After a
 
 from bisect import bisect_right
 from collections.abc import Generator, Iterable
-from typing import TypeVar
 
-T = TypeVar("T")
 #: Work that may pause once for the other scans of its bundle, and then returns a result.
-Pausing = Generator[None, None, T]
+type Pausing[T] = Generator[None, None, T]
 
 
-def completed(work: Pausing[T]) -> T:
+def completed[T](work: Pausing[T]) -> T:
     """Run work to its end."""
     try:
         while True:

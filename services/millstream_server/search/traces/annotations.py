@@ -4,7 +4,7 @@ Any program can write a line that looks like a span, so a member of another shap
 """
 
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import Raw, Struct
@@ -17,8 +17,6 @@ from millstream_server.search.traces.texts import NAME_LENGTH_MAX, first_line, o
 PER_SPAN_MAX = 20
 
 _STACK_TRACE = "exception.stacktrace"
-
-_Member = TypeVar("_Member")
 
 
 class Event(NamedTuple):
@@ -84,7 +82,7 @@ def links_in(stored: Raw) -> tuple[tuple[Link, ...], int]:
     return tuple(links), omitted
 
 
-def _members(stored: Raw, decode: Callable[[Raw], _Member]) -> tuple[list[_Member], int]:
+def _members[Member](stored: Raw, decode: Callable[[Raw], Member]) -> tuple[list[Member], int]:
     texts = _decoded(stored, _decode_list) or []
     half = PER_SPAN_MAX // 2
     shown = texts[:half] + texts[half:][-half:]
@@ -92,10 +90,10 @@ def _members(stored: Raw, decode: Callable[[Raw], _Member]) -> tuple[list[_Membe
     return members, len(texts) - len(members)
 
 
-def _decoded(text: Raw, decode: Callable[[Raw], _Member]) -> _Member | None:
+def _decoded[Member](text: Raw, decode: Callable[[Raw], Member]) -> Member | None:
     try:
         return decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

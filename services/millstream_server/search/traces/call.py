@@ -30,7 +30,7 @@ _ROWS_PER_RESPONSE = 500
 
 async def get_trace(
     searches: Searches, request: GetTraceRequest, caller: Caller
-) -> AsyncGenerator[pb.GetTraceResponse, None]:
+) -> AsyncGenerator[pb.GetTraceResponse]:
     """Yield the progress, and then the rows. Raises ServiceError."""
     try:
         wanted_id = id_in(request.id)
@@ -70,7 +70,7 @@ def _portions(rows: list[Row]) -> Iterator[list[Row]]:
 
 async def _collect(
     searches: Searches, request: GetTraceRequest, caller: Caller, wanted_id: str, tree: TraceTree
-) -> AsyncGenerator[pb.SearchProgress, None]:
+) -> AsyncGenerator[pb.SearchProgress]:
     """Add the spans and lines to the tree, oldest first, until it has too many of either."""
     search = pb.SearchRequest(
         topics=request.topics or [LOG_TOPICS],
@@ -101,7 +101,7 @@ async def _collect(
 
 async def _search(
     searches: Searches, search: pb.SearchRequest, caller: Caller, tree: TraceTree
-) -> AsyncGenerator[pb.SearchProgress, None]:
+) -> AsyncGenerator[pb.SearchProgress]:
     """Add the hits of one search to the tree."""
     # Interpreting a span would take ten times as long as decoding its known layout.
     found = searches.run(search, caller, HitSelection(search, skips_spans=True))

@@ -199,7 +199,7 @@ def _core_fields(value: bytes) -> LogLine:
     """Return those fields of a received span that its row needs."""
     try:
         span = _decode_core_fields(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return LogLine()
     texts: dict[str, Any] = {
         name: as_text(own) for name, own in asdict(span).items() if own is not None
@@ -221,7 +221,7 @@ def _stored_span(value: bytes) -> _StoredSpan | None:
         return None
     try:
         return _decode_span(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -278,7 +278,7 @@ def _other_fields(line: LogLine) -> dict[str, msgspec.Raw]:
         return {}
     try:
         return _decode_fields(line.other_json)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
 
 

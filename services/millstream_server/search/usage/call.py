@@ -34,7 +34,7 @@ _DAYS_PER_RESPONSE = 1000
 
 async def get_usage(
     searches: Searches, request: GetUsageRequest, caller: Caller
-) -> AsyncGenerator[pb.GetUsageResponse, None]:
+) -> AsyncGenerator[pb.GetUsageResponse]:
     """Yield the progress, and then the groups. Raises ServiceError."""
     with searches.admitted() as context:
         clock = context.clock
@@ -84,7 +84,7 @@ class _Survey:
         #: That of the search for the groups, with the failures of all searches.
         self.progress = pb.SearchProgress()
 
-    async def run(self) -> AsyncGenerator[pb.SearchProgress, None]:
+    async def run(self) -> AsyncGenerator[pb.SearchProgress]:
         """Count the groups and the totals, and find the topics' first line. Raises ServiceError."""
         request = self._request
         by_field = self._count([request.field], request.top)
@@ -153,7 +153,7 @@ class _Survey:
             ),
         )
 
-    async def _further(self, search: pb.SearchRequest) -> AsyncGenerator[pb.SearchResponse, None]:
+    async def _further(self, search: pb.SearchRequest) -> AsyncGenerator[pb.SearchResponse]:
         """Run another search, and add the partitions that fail only now to the progress."""
         failures = self.progress.failures
         known = {(failure.topic, failure.partition) for failure in failures}

@@ -5,12 +5,11 @@ import hashlib
 import hmac
 import secrets
 from collections.abc import Mapping
-from typing import TypeAlias
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security_state import ScramCredential
 
-Mechanism: TypeAlias = pb.ScramMechanism.ValueType
+type Mechanism = pb.ScramMechanism.ValueType
 HASH_NAMES: Mapping[Mechanism, str] = {
     pb.SCRAM_MECHANISM_SHA_256: "sha256",
     pb.SCRAM_MECHANISM_SHA_512: "sha512",

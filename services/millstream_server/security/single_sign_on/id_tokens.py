@@ -50,6 +50,6 @@ def verified_claims(
     except ClaimError as error:
         other = f"the ID token's claim {error.claim!r} is missing or invalid"
         raise ValueError(_PROBLEM_OF_CLAIM.get(error.claim, other)) from None
-    except (JoseError, TypeError):
+    except JoseError, TypeError:
         raise ValueError("the ID token's claims are malformed") from None
     return payload

@@ -89,5 +89,5 @@ def _local_zone() -> tzinfo:
             return ZoneInfo(name)
         with open(name, "rb") as file:
             return ZoneInfo.from_file(file)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         return datetime.now(UTC).astimezone().tzinfo or UTC

@@ -126,7 +126,7 @@ class ParserFeed:
         """Return the parsers of the copy, or None if it must be replaced."""
         try:
             return _parsers_in(self._path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return NO_PARSERS
         except (OSError, ValueError, KeyError, msgspec.DecodeError) as error:
             self._warn_once(f"ignored the copy of the parsers in {self._path}: {error}")

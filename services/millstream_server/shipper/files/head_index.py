@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Generic, TypeVar
 
 from millstream_server.shipper.files.positions import (
     MARK_BYTES,
@@ -10,10 +9,8 @@ from millstream_server.shipper.files.positions import (
     mark_after,
 )
 
-Item = TypeVar("Item")
 
-
-class HeadIndex(Generic[Item]):
+class HeadIndex[Item]:
     """Maps the digests of a content's first bytes to an item that stands for the content."""
 
     def __init__(self) -> None:

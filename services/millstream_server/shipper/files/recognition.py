@@ -218,7 +218,7 @@ class FileRecognizer:
                     or self._open(log, file) is _FileVerdict.IGNORED
                 ):
                     log.ignored[file.path] = version
-            except (FileNotFoundError, ContentChanged):
+            except FileNotFoundError, ContentChanged:
                 log.is_stale = True
                 return
             except OSError as error:

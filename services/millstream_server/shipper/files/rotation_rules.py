@@ -7,7 +7,7 @@ and acts on their results.
 from collections.abc import Sequence
 from enum import Enum, auto
 from pathlib import PurePath
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from millstream_server.shipper.files.names import (
     age_order,
@@ -41,8 +41,6 @@ class Content(Protocol):
     def is_new(self) -> bool:
         """True if nothing was read yet."""
 
-
-_Content = TypeVar("_Content", bound=Content)
 
 # ---- known content
 
@@ -108,7 +106,7 @@ def insertion_index(contents: Sequence[Content], path: str, live_path: str) -> i
     return index
 
 
-def predecessor(contents: Sequence[_Content], modified_ns: int) -> _Content | None:
+def predecessor[Found: Content](contents: Sequence[Found], modified_ns: int) -> Found | None:
     """Return the content that was written last before a new file."""
     older = [each for each in reversed(contents) if _modified_ns(each) <= modified_ns]
     return max(older, key=_modified_ns, default=None)

@@ -33,7 +33,7 @@ def container_name(path: str, report: ShipReport) -> str | None:
     config = Path(path).with_name("config.v2.json")
     try:
         return str(json.loads(config.read_bytes())["Name"]).lstrip("/") or match[1]
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         report.note(f"cannot read the name of container {match[1]} from {config}")
         return match[1]
 

@@ -253,7 +253,7 @@ class FileSource:
         try:
             content = self.open()
             return all(map(content.has, [other.head, *other.marks[-1:]]))
-        except (OSError, ContentChanged):  # The next scan handles these.
+        except OSError, ContentChanged:  # The next scan handles these.
             return False
         finally:
             self.rest()

@@ -197,7 +197,7 @@ class PositionStore:
     def _try_lock(self, name: str) -> bool:
         try:
             self._lock(name, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return False
         return True
 

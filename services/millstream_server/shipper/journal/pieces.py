@@ -145,7 +145,7 @@ def _is_whole_object(entry: JournalEntry) -> bool:
         return False
     try:
         msgspec.json.decode(entry.message, type=msgspec.Raw)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True
 

@@ -3,7 +3,7 @@
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from millstream.record import BatchHeader, build_batch, iterate_frames, parse_header, verify_batch
 from millstream.record.batch import (
@@ -35,10 +35,7 @@ class AbortedRange(Protocol):
         """The offset of the abort marker."""
 
 
-A = TypeVar("A", bound=AbortedRange)
-
-
-class AbortedBatches(Generic[A]):
+class AbortedBatches[A: AbortedRange]:
     """The batches that belong to some aborted transactions."""
 
     def __init__(self, transactions: Iterable[A]) -> None:

@@ -155,7 +155,7 @@ def unwrap(run_data: bytes, log_append_time: bool) -> list[bytes | memoryview] |
                 pieces += (place + dated, view[payload + RECORDS_AT : end])
             else:
                 pieces += (place, view[payload + MAGIC_AT : end])
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         return None
     return pieces
 

@@ -102,7 +102,7 @@ def ends_and_times(data: bytes, count: int) -> tuple[list[int], list[int]]:
                 time = ~(time >> 1) if time & 1 else time >> 1
             elif abs(time := _number(data, at)[0]) > _TIME_DELTA_MS_MAX:
                 time = 0
-        except (IndexError, CorruptRecordsError):
+        except IndexError, CorruptRecordsError:
             time = 0
         times.append(time)
     return ends, times

@@ -90,7 +90,7 @@ def read_compacted(files: Files, folder: str) -> CompactionCheckpoint | None:
         horizon, loss_epoch = int(read.get("horizon", end_offset)), int(read.get("loss_epoch", 0))
         has_tombstones = bool(read["tombstones"])
         return CompactionCheckpoint(end_offset, tuple(rounds), has_tombstones, horizon, loss_epoch)
-    except (CorruptCheckpointError, ValueError, KeyError, TypeError):
+    except CorruptCheckpointError, ValueError, KeyError, TypeError:
         _log.warning("compaction checkpoint is corrupt, compacting the log again", folder=folder)
         return None
 

@@ -49,7 +49,7 @@ class EpochCheckpoint:
             payload = read_checkpoint(self._files, self._path)
             read = json.loads(payload) if payload is not None else {}
             self._histories = {name: json.dumps(history) for name, history in read.items()}
-        except (CorruptCheckpointError, ValueError, AttributeError):
+        except CorruptCheckpointError, ValueError, AttributeError:
             self._histories = {}
 
     def get(self, name: str) -> EpochHistory | None:

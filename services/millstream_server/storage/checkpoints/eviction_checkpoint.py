@@ -29,7 +29,7 @@ def read_evicted(files: Files, folder: str) -> EvictedPart | None:
     try:
         payload = read_checkpoint(files, f"{folder}/{EVICTED_FILE}")
         return None if payload is None else msgspec.json.decode(payload, type=EvictedPart)
-    except (CorruptCheckpointError, msgspec.DecodeError):
+    except CorruptCheckpointError, msgspec.DecodeError:
         return EvictedPart(0, 0, (), None)
 
 

@@ -118,7 +118,7 @@ class FolderCheckpoints:
         try:
             payload = read_checkpoint(self._files, f"{self._path}/{name}")
             return None if payload is None else int(json.loads(payload)["node_epoch"])
-        except (CorruptCheckpointError, ValueError, KeyError, TypeError):
+        except CorruptCheckpointError, ValueError, KeyError, TypeError:
             return None
 
     def _write_epoch(self, name: str, epoch: int) -> None:

@@ -64,7 +64,7 @@ class OffsetCheckpoint:
             self._offsets = {
                 name: CheckpointedOffsets(*map(int, entry)) for name, entry in read.items()
             }
-        except (CorruptCheckpointError, ValueError, TypeError, AttributeError):
+        except CorruptCheckpointError, ValueError, TypeError, AttributeError:
             self.lost = True
             self._offsets = {}
 

@@ -190,7 +190,7 @@ class ProducerSnapshots:
         try:
             payload = read_checkpoint(self._files, self._path(offset))
             return None if payload is None else decode_snapshot(payload)
-        except (CorruptCheckpointError, ValueError):
+        except CorruptCheckpointError, ValueError:
             return None
 
     def drop_above(self, offset: int) -> None:

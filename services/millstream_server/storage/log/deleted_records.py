@@ -22,5 +22,5 @@ def stores_deleted_records(files: LogFiles) -> bool:
         if isinstance(oldest, SealedSegment):
             return oldest.has_records_below(start)
         return oldest.base_offset < start and has_records_below(oldest, start)
-    except (CorruptSegmentError, OSError):
+    except CorruptSegmentError, OSError:
         return True

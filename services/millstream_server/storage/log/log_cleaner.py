@@ -74,7 +74,7 @@ class LogCleaner:
             except (CorruptSegmentError, OSError) as error:
                 try:
                     raise_read_failure(files, segment, segment.base_offset, generation, error)
-                except (OffsetOutOfRangeError, SegmentReplacedError):
+                except OffsetOutOfRangeError, SegmentReplacedError:
                     return None  # The segment was removed in the meantime. Plan again later.
             segments.append(segment)
         return plan_compaction(
@@ -124,7 +124,7 @@ class LogCleaner:
             segment, generation = compaction.segment, compaction.generation
             try:
                 raise_read_failure(files, segment, segment.base_offset, generation, error)
-            except (OffsetOutOfRangeError, SegmentReplacedError):
+            except OffsetOutOfRangeError, SegmentReplacedError:
                 raise LogChangedError("records were deleted during the compaction") from None
 
     def replace_segments(self, done: Replacement) -> bool:

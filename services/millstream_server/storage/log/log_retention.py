@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -48,8 +47,6 @@ from millstream_server.storage.segment.segment import Segment
 # The maximum number of segments that one call of ``retain`` checks. Appends wait while the files of
 # these segments are renamed.
 _RETAINED_AT_ONCE = 64
-
-T = TypeVar("T")
 
 
 class LogRetention:
@@ -366,7 +363,7 @@ class LogRetention:
             segment.tail.next_offset, segment.disk_bytes, segment.max_timestamp_ms, appended_ms
         )
 
-    def _read(self, segment: Segment, action: Callable[[], T]) -> T:
+    def _read[T](self, segment: Segment, action: Callable[[], T]) -> T:
         """Run an action that reads a segment, and convert its errors to storage errors."""
         files = self._files
         try:

@@ -288,7 +288,7 @@ class LogSealer:
         offset = max(segment.base_offset, self._files.start_offset)
         try:
             raise_read_failure(self._files, segment, offset, generation, error)
-        except (OffsetOutOfRangeError, SegmentReplacedError):
+        except OffsetOutOfRangeError, SegmentReplacedError:
             raise LogChangedError("a segment was removed while it was being rewritten") from None
 
     # -- erasures ---------------------------------------------------------------------------------

@@ -363,7 +363,7 @@ class LogRecovery:
         active.store.open_for_writing()
         try:
             self._resume(first)
-        except (CorruptSegmentError, _CorruptionFoundError):
+        except CorruptSegmentError, _CorruptionFoundError:
             return False
         return active.tail == SegmentTail(self._recovery_point, active.store.size)
 
@@ -413,7 +413,7 @@ class LogRecovery:
         try:
             payload = read_checkpoint(self._files, self._old_epochs_path)
             return None if payload is None else EpochHistory.load(payload)
-        except (CorruptCheckpointError, ValueError):
+        except CorruptCheckpointError, ValueError:
             return None
 
     def _headers(self, first: int, start: int) -> Iterator[PlacedBatch]:

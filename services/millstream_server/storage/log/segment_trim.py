@@ -160,7 +160,7 @@ class SegmentTrimmer:
                 self._copy = self._begin(now_ms)
             else:
                 self._cleaner.replace_segments(copy.replacement)
-        except (CorruptSegmentError, OSError, StorageError):
+        except CorruptSegmentError, OSError, StorageError:
             copy.discard()
             raise
 

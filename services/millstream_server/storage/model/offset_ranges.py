@@ -1,10 +1,9 @@
 """Ranges of a partition's offsets. This module is pure."""
 
 from collections.abc import Iterable
-from typing import TypeAlias
 
 #: The offsets from ``start`` up to, but not including, ``stop``. An empty range is false.
-OffsetRange: TypeAlias = range
+OffsetRange = range
 
 
 def uncovered(offsets: OffsetRange, covered: Iterable[OffsetRange]) -> list[OffsetRange]:

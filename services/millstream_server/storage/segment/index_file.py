@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from threading import Lock
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import google_crc32c
 
@@ -24,10 +24,7 @@ class CorruptIndexError(Exception):
     """The index is missing or has an invalid entry."""
 
 
-Entry = TypeVar("Entry", bound=NamedTuple)
-
-
-class IndexFile(Generic[Entry]):
+class IndexFile[Entry: NamedTuple]:
     """One index. Its latest entries may be buffered in memory.
 
     Only one thread at a time may write. ``last_at_or_below`` may run concurrently on any thread.

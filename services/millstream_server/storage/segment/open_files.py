@@ -14,12 +14,10 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 from threading import Lock
-from typing import ParamSpec, Protocol, TypeVar
+from typing import Protocol
 
 from millstream_server.runtime.system.interfaces import File, Files
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE})
 
 
@@ -59,7 +57,7 @@ class OpenFiles:
         self.remove = files.remove
         self.disk_usage = files.disk_usage
 
-    def _with_retry(
+    def _with_retry[**P, T](
         self, operation: Callable[P, T], *, from_reserve: bool = False
     ) -> Callable[P, T]:
         def run(*args: P.args, **kwargs: P.kwargs) -> T:

@@ -118,7 +118,7 @@ class SealedSegment(Segment):
             with closing(self._files.open(self.parquet_path, read_only=True)) as file:
                 file.drop_cache()
                 groups = verify_checksums(file).groups
-        except (CorruptFileError, FileNotFoundError):
+        except CorruptFileError, FileNotFoundError:
             return False
         rows_left = sum(group.row_count for group in groups)
         # The rows before a corrupt part of the outline remain usable.

@@ -63,7 +63,7 @@ class SeparateRun:
             self.ending = await self._back_up(BackupClient(connections))
         except DivergedBackupError:
             self.ending = Ending.REJECTED
-        except (MillstreamError, ServiceError, StoreError):
+        except MillstreamError, ServiceError, StoreError:
             self.ending = Ending.FAILED
         await connections.close()
 

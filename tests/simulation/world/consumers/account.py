@@ -158,7 +158,7 @@ class Account:
     # ``process``
 
     @contextmanager
-    def processing(self) -> Generator[None, None, None]:
+    def processing(self) -> Generator[None]:
         """Record a call of ``process``, which commits automatically whatever the setting is."""
         setting, self._auto_commit = self._auto_commit, True
         self.asks_for_more()
@@ -188,7 +188,7 @@ class Account:
     # Commits
 
     @contextmanager
-    def committing(self, offsets: Mapping[Place, int] | None = None) -> Generator[None, None, None]:
+    def committing(self, offsets: Mapping[Place, int] | None = None) -> Generator[None]:
         """Record a call of ``commit``. It takes effect at any moment before it returns, while other
         tasks may read and seek."""
         self._commit_calls.append(offsets)

@@ -94,7 +94,7 @@ class RandomProgram:
         return self._random.random() < share
 
     @contextmanager
-    def _surviving_errors(self) -> Generator[None, None, None]:
+    def _surviving_errors(self) -> Generator[None]:
         try:
             yield
         except ListenerError:

@@ -87,7 +87,7 @@ class _Run:
         try:
             async with asyncio.timeout(patience_s):
                 response = await self._call(_RECEIVE, request)
-        except (MillstreamError, TimeoutError):
+        except MillstreamError, TimeoutError:
             if not self._chance(_NOT_ABANDONED):
                 self._process.spawn(self._send(pb.AcknowledgeRequest(abandoned_lock_ids=[lock_id])))
             return

@@ -43,8 +43,6 @@ class _Interrupts:
         self.happened = False
 
     def __enter__(self) -> "_Interrupts":
-        # Python 3.12 only looks here whether anybody wants bytecodes.
-        sys._getframe().f_trace_opcodes = True
         sys.settrace(self._trace)
         return self
 
@@ -57,7 +55,7 @@ class _Interrupts:
             return None
         if self.happened:
             return None
-        # In this order, or Python 3.13 does not report the bytecodes.
+        # In this order, or Python does not report the bytecodes.
         frame.f_trace = self._step
         frame.f_trace_opcodes, frame.f_trace_lines = True, False
         return frame.f_trace

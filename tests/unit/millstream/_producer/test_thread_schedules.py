@@ -1,6 +1,5 @@
 """Threads that share a producer, and its event loop, in every order of their steps."""
 
-import sys
 from collections import Counter
 from collections.abc import Callable
 from random import Random
@@ -65,9 +64,6 @@ class _Run:
             self.world.clock.now_ms += 1
 
 
-@pytest.mark.skipif(
-    sys.version_info[:2] == (3, 12), reason="3.12 crashes while several threads are traced"
-)
 @pytest.mark.parametrize("seed", range(60))
 def test_no_record_is_lost_doubled_or_moved(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     run = _Run(seed)

@@ -22,8 +22,6 @@ handler = MillstreamHandler(topic, bootstrap_servers=address, spool=spool or Non
 logging.basicConfig(level=logging.INFO, handlers=[handler])
 context = multiprocessing.get_context(method)
 """
-# Python 3.12 may start no threads at exit, so a process that has not logged must close its handler.
-_END = "handler.close()" if sys.version_info[:2] == (3, 12) else ""
 
 
 class Program:
@@ -95,7 +93,6 @@ def test_the_handler_keeps_working_after_logging_is_reconfigured_or_shut_down(pr
     assert program.messages() == list("01234")
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="Python may start no threads at exit")
 def test_a_line_that_is_logged_after_logging_has_shut_down_at_exit_is_delivered(program):
     before = "import atexit\natexit.register(lambda: logging.info('last'))"
     program.run("logging.info('first')", before=before)
@@ -117,7 +114,7 @@ def test_a_line_from_a_destructor_at_exit_goes_to_the_spool_or_to_stderr(program
     """
     errors = program.run(code, spool=spool).stderr
     assert ('"message": "unclosed"' in errors) is not spool
-    program.run(_END, spool=spool)
+    program.run("", spool=spool)
     assert program.messages() == (["first", "unclosed"] if spool else ["first"])
 
 
@@ -138,7 +135,7 @@ def test_an_outage_delays_the_exit_once_and_not_for_every_late_line(tmp_path, sp
         errors = program.run(code, before=before, spool=spool).stderr
         assert errors.count("because the process is exiting") == (0 if spool else 499)
         cluster.restart(1)
-        program.run(_END, spool=spool)
+        program.run("", spool=spool)
         assert program.messages() == [str(number) for number in range(500 if spool else 0)]
 
 
@@ -359,7 +356,7 @@ def test_the_parent_delivers_what_a_child_left_in_the_spool_before_os_exit(progr
             os._exit(0)
         os.wait()
     """
-    program.run(textwrap.dedent(code) + _END, spool=True)
+    program.run(textwrap.dedent(code), spool=True)
     assert set(program.messages()) == {"child"}
 
 
@@ -427,7 +424,7 @@ def test_spooled_lines_survive_kill_9(tmp_path, connected):
                 process.kill()
         assert process.returncode == -signal.SIGKILL
         cluster.restart(1)
-        program.run(_END, spool=True)
+        program.run("", spool=True)
         assert not any(tmp_path.glob("spool/*"))
         assert program.messages() == [str(n) for n in range(-500 if connected else 0, 500)]
 

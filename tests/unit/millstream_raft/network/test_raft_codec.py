@@ -139,7 +139,7 @@ def test_random_bytes_are_refused_or_harmless():
             data[chance.randrange(len(data))] = chance.randrange(256)
         try:
             envelope = decode(wire.RaftMessage.FromString(bytes(data)))
-        except (DecodeError, MalformedMessage):
+        except DecodeError, MalformedMessage:
             continue
         if isinstance(envelope.message, AppendEntries):
             assert all(each.command[0] in (0, 1) for each in envelope.message.entries)

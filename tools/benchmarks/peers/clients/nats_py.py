@@ -112,7 +112,7 @@ async def create_stream(
         try:
             await stream.add_stream(config)
             break
-        except (Error, TimeoutError):  # the servers may still be electing
+        except Error, TimeoutError:  # the servers may still be electing
             await asyncio.sleep(_RETRY_S)
     await _wait_until_in_sync(stream, name)
 
@@ -122,7 +122,7 @@ async def _wait_until_in_sync(stream: JetStreamContext, name: str) -> None:
     while True:
         try:
             cluster = (await stream.stream_info(name)).cluster
-        except (Error, TimeoutError):
+        except Error, TimeoutError:
             cluster = None
         if cluster is not None and cluster.leader:
             replicas = cluster.replicas or []

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
 import nats
 from nats.js import JetStreamContext, api
@@ -11,7 +10,6 @@ from millstream.transport.event_loop import new_event_loop
 from tools.benchmarks.peers.clients.nats_py import create_stream
 from tools.benchmarks.queues.client import PREFETCH, QueueClient, Shift
 
-_Result = TypeVar("_Result")
 _CONSUMER = "workers"
 _TIMEOUT_S = 10
 _FETCH_TIMEOUT_S = 2
@@ -20,8 +18,8 @@ _FETCH_TIMEOUT_S = 2
 class Client(QueueClient):
     """All workers share one durable consumer."""
 
-    def _run(self, use: Callable[[JetStreamContext], Awaitable[_Result]]) -> _Result:
-        async def connected() -> _Result:
+    def _run[Result](self, use: Callable[[JetStreamContext], Awaitable[Result]]) -> Result:
+        async def connected() -> Result:
             async with await nats.connect(self.connection["urls"]) as connection:
                 result = await use(connection.jetstream(timeout=_TIMEOUT_S))
                 await connection.flush()

@@ -5,11 +5,9 @@ from collections import deque
 from collections.abc import Sequence
 from functools import lru_cache
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tools.benchmarks.search.entries import NODES
-
-_Item = TypeVar("_Item")
 
 USERS = 200_000
 # The services of a request log at about the same time, so they share the latest trace IDs.
@@ -29,7 +27,7 @@ class FleetRandom(Random):
         """Like ``randrange``, but several times as fast."""
         return int(self.random() * limit)
 
-    def pick(self, items: Sequence[_Item]) -> _Item:
+    def pick[Item](self, items: Sequence[Item]) -> Item:
         """Like ``choice``, but several times as fast."""
         return items[int(self.random() * len(items))]
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import fields
 from decimal import Decimal
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream._admin.alerts.types import (
     AlertBacktest,
@@ -19,16 +19,15 @@ from millstream._admin.alerts.types import (
 from millstream._errors import InvalidRequestError
 from millstream.v1 import alert_service_pb2 as pb
 
-_Message = TypeVar("_Message")
 _KINDS_WITH_THRESHOLD = (pb.ALERT_KIND_THRESHOLD, pb.ALERT_KIND_BACKLOG)
 
 
-def build(kind: Callable[..., _Message], /, **values: Any) -> _Message:
+def build[Message](kind: Callable[..., Message], /, **values: Any) -> Message:
     """Create a message. Raises InvalidRequestError without the value, which may be a URL."""
     for name, value in values.items():
         try:
             kind(**{name: value})
-        except (TypeError, ValueError, OverflowError):
+        except TypeError, ValueError, OverflowError:
             raise InvalidRequestError(f"{name} cannot be this {type(value).__name__}") from None
     return kind(**values)
 

@@ -56,7 +56,7 @@ export function termFor({ name, value }: Pick<Field, "name" | "value">, wanted =
 /** Returns the words of a query, with a placeholder for each quoted text and parenthesis. */
 function outerWords(query: string): string[] {
   let outer = query.replace(QUOTED, " x ");
-  for (let before = ""; before !== outer; ) {
+  for (let before = ""; before !== outer;) {
     before = outer;
     outer = outer.replace(/\([^()]*\)/g, " x ");
   }

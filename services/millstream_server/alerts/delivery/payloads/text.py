@@ -8,7 +8,6 @@ mentions, links and markup in the way that its service offers.
 import shlex
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from millstream_server.alerts.delivery.payloads.notification import (
     SAMPLES_MAX,
@@ -23,8 +22,6 @@ _LENGTH_MAX = 400
 _LENGTH_MIN = 25
 _GROUP_LENGTH_MAX = 100
 _YEAR_10000_MS = 253_402_300_800_000
-
-_Rendered = TypeVar("_Rendered")
 
 
 def title(notification: Notification) -> str:
@@ -128,7 +125,9 @@ def excerpt(text: str, length_max: int = _LENGTH_MAX) -> str:
     return shortened(lines, length_max).replace("\n", "\n  ")
 
 
-def fitted(render: Callable[[int], _Rendered], fits: Callable[[_Rendered], bool]) -> _Rendered:
+def fitted[Rendered](
+    render: Callable[[int], Rendered], fits: Callable[[Rendered], bool]
+) -> Rendered:
     """Call ``render`` with ever lower limits for the length of an excerpt, until the result fits.
     Escaping can multiply a length, and services count in different units."""
     length_max = _LENGTH_MAX

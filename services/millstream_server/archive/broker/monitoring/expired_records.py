@@ -45,7 +45,7 @@ async def expired_in_both_tiers(
         async with asyncio.timeout(_TIMEOUT_S):
             head = await manifests.head(folder, pointer)
             expired_end = await find_expired_end(manifests, folder, head, expiry)
-    except (StoreError, TimeoutError):
+    except StoreError, TimeoutError:
         return None
     deleted = range(log.start_offset, max(proposed.start_offset, expired_end))
     before, after = (

@@ -17,7 +17,6 @@ from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import LOST, StoreError, StoreErrorCause
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.resources.disk_shares import short_below_bytes
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.sealed.cached import RemoteFile
@@ -113,7 +112,7 @@ class ArchiveAccess:
             StoreErrorCause.CORRUPT, f"{listing.store.url}/{key} is corrupt: {message}"
         )
 
-    async def retrying(self, key: LogKey, offset: int, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def retrying[T](self, key: LogKey, offset: int, attempt: Callable[[], Awaitable[T]]) -> T:
         """Run a read that finds its objects through the current manifest, and convert StoreError
         to StorageError, which clients retry.
 
@@ -149,7 +148,7 @@ class ArchiveAccess:
         except StoreError as error:
             raise StorageError(f"{failure}: {error}") from error
 
-    async def retrying_source(
+    async def retrying_source[T](
         self, key: LogKey, offset: int, attempt: Callable[[], Awaitable[T]]
     ) -> T:
         """Like ``retrying``, for a restore source. The second attempt uses the backup's newest

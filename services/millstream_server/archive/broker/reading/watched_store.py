@@ -8,7 +8,6 @@ from millstream_server.archive.manifests.loader import ManifestLoader
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.runtime.system.interfaces import T
 
 _DOWN = (StoreErrorCause.UNREACHABLE, StoreErrorCause.TIMEOUT, StoreErrorCause.BUSY)
 # After one reader has waited in vain, the next ones wait only for this share of the time. A request
@@ -36,7 +35,7 @@ class WatchedStore:
         self._stalled_s = -inf
         self._stalled_at_bytes = 0
 
-    async def wait(self, download: Awaitable[T]) -> T:
+    async def wait[T](self, download: Awaitable[T]) -> T:
         """Await the cache or the manifests for as long as any download completes from time to time.
         Otherwise raise StoreError."""
         context = self._context

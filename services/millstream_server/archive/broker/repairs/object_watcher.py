@@ -15,7 +15,6 @@ from millstream_server.archive.broker.rules.samples import sample_indexes
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.manifests.names import PartitionFolder, root_of
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
@@ -129,7 +128,7 @@ class ObjectWatcher:
                 await asyncio.sleep(self._interval_s)
 
 
-async def _oldest(entries: AsyncIterator[T]) -> list[T]:
+async def _oldest[T](entries: AsyncIterator[T]) -> list[T]:
     oldest = []
     async for entry in entries:
         oldest.append(entry)

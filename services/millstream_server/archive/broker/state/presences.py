@@ -158,5 +158,5 @@ def _live_names(image: Image) -> set[str]:
 def _decode(data: bytes) -> Presence:
     try:
         return msgspec.json.decode(data, type=Presence)
-    except (msgspec.DecodeError, UnicodeDecodeError):  # A running writer will replace it.
+    except msgspec.DecodeError, UnicodeDecodeError:  # A running writer will replace it.
         return Presence()

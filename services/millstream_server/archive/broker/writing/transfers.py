@@ -90,7 +90,7 @@ class ArchivedSegmentRewriter:
         """Write some offsets of an archived segment as a new one."""
         try:
             return await self._copy_part(segment, offsets, stem, erased)
-        except (StoreError, StorageError):
+        except StoreError, StorageError:
             key = LogKey(self._folder.topic_id, self._folder.partition)
             self._context.suspects.add(key, segment.names)
             raise

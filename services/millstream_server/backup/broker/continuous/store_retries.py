@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
-from millstream_server.runtime.system.interfaces import Clock, T
+from millstream_server.runtime.system.interfaces import Clock
 
 # The store itself retries for long while it is BUSY.
 _TRANSIENT = (StoreErrorCause.UNREACHABLE, StoreErrorCause.TIMEOUT, StoreErrorCause.FAILED)
@@ -26,7 +26,7 @@ class StoreRetries:
         # None if no step has failed since the last success.
         self._deadline_ms: int | None = None
 
-    async def run(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Return the result of a step that is safe to repeat, or raise its last error."""
         while True:
             try:

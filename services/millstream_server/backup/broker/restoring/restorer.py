@@ -96,7 +96,7 @@ class ReplicaRestorer:
                     backoff.reset()
                     delay_s = _CHECK_S
                 self._errors.pop(key, None)
-            except (LogChangedError, LogGoneError):
+            except LogChangedError, LogGoneError:
                 pass
             except Exception as error:  # noqa: BLE001 - reported, and must not stop the retries
                 self._failed(key, error)

@@ -89,7 +89,7 @@ class LogSeeder:
         required = await self._required_seam(manifest)
         try:
             await self._copy_from(manifest, await self._preferred_seam(manifest, required))
-        except (LostObjectError, MissingObjectError):  # The copy of the history reports the object.
+        except LostObjectError, MissingObjectError:  # The copy of the history reports the object.
             await self._offload(self._seed.discard)
             await self._copy_from(manifest, required)
 

@@ -25,7 +25,7 @@ def _decimal(text: str) -> Decimal:
     try:
         float(text)  # Unlike Decimal, this rejects sNaN.
         return Decimal(text)
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         raise typer.BadParameter(f"{text!r} is not a number") from None
 
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -33,8 +33,6 @@ if TYPE_CHECKING:
     from millstream import Acl, Admin, Policy, PolicyEffect
 
 _PAUSE_S = 2.0
-
-T = TypeVar("T")
 
 
 def apply(
@@ -166,7 +164,7 @@ def apply(
             dashboard_commands.note_changes(invocation, applied)
 
 
-def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:
+def _when_ready[T](invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:
     """Retry a step while the cluster is starting, and print each reason once."""
     from millstream import MillstreamError
     from millstream_server.cli.commands.declarative.topics import MissingBrokersError

@@ -157,7 +157,7 @@ def _from_documents(items: list[Any], group: str) -> Iterator[_OffsetEntry]:
             yield _OffsetEntry(
                 f"entry {number}", owner, str(row["topic"]), row["partition"], offset
             )
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             shown = json.dumps(row, default=str)
             raise ValueError(f"{shown} has no topic, partition and offset") from None
 

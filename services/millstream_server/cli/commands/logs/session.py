@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import millstream
 from millstream import (
@@ -31,7 +31,6 @@ from millstream_server.cli.invocation.failures import (
 from millstream_server.cli.invocation.invocation import Invocation, suggestion_for
 from millstream_server.runtime.text.log_topics import LogTopics
 
-T = TypeVar("T")
 _SINGLE_NAME = re.compile(r"[^@,*?[]+")
 
 
@@ -75,7 +74,7 @@ class SearchSession:
         """Return the result of ``millstream.search_counts`` with these options."""
         return self.summary(millstream.search_counts, **options)
 
-    def summary(self, summarize: Callable[..., T], **options: Any) -> T:
+    def summary[T](self, summarize: Callable[..., T], **options: Any) -> T:
         """Return the result of a function such as ``millstream.search_patterns``."""
         return summarize(
             self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()
@@ -83,7 +82,7 @@ class SearchSession:
 
     def trace(self, wanted_id: str, **time_range: int | None) -> Trace:
         """Return the result of ``millstream.search_trace`` in the session's topics."""
-        options = time_range | self._settings()
+        options: dict[str, Any] = time_range | self._settings()
         return millstream.search_trace(
             wanted_id, topics=self.topics, on_progress=self._on_progress, **options
         )

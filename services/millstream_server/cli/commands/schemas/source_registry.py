@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from time import sleep
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
@@ -13,8 +13,6 @@ import msgspec
 from millstream import Schema, SchemaReference, SchemaSettings, SchemaVersion
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.runtime.network import http_client
-
-T = TypeVar("T")
 
 _ACCEPT = "application/vnd.schemaregistry.v1+json, application/json"
 _RESPONSE_BYTES_MAX = 64 * 1024 * 1024
@@ -99,7 +97,7 @@ class SourceRegistry:
         settings = SchemaSettings(compatibility=level, normalize=found.get("normalize"))
         return SourceSettings(settings, tuple(others))
 
-    def _get(self, path: str, kind: type[T], if_missing: T | None = None) -> T:
+    def _get[T](self, path: str, kind: type[T], if_missing: T | None = None) -> T:
         response = self._response(path)
         if response.status == 404 and if_missing is not None and _error_of(response.body):
             return if_missing
@@ -160,7 +158,7 @@ def _error_of(body: bytes) -> str:
     """Return the message of a registry's error, or an empty text for any other body."""
     try:
         error = msgspec.json.decode(body, type=dict[str, Any])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return ""
     text = error.get("message") or error["error_code"] if "error_code" in error else ""
     return str(text)[:_MESSAGE_CHARACTERS_MAX]

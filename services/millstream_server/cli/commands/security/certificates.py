@@ -1,6 +1,6 @@
 """A certificate authority (CA) for development, which keeps its files in one folder.
 
-The certificates have the extensions that RFC 5280 requires, which Python 3.13 checks by default.
+The certificates have the extensions that RFC 5280 requires, which Python checks by default.
 """
 
 import ipaddress
@@ -63,7 +63,7 @@ class DevelopmentCa:
             key = serialization.load_pem_private_key(private.read_bytes(), password=None)
         except FileNotFoundError as error:
             raise CommandError(f"the CA is incomplete: restore {error.filename}") from None
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             raise CommandError(f"{public} or {private} is corrupt or encrypted") from None
         is_own = _attribute(certificate, NameOID.ORGANIZATION_NAME) == _ORGANIZATION
         if not is_own or not isinstance(key, ec.EllipticCurvePrivateKey):

@@ -8,7 +8,7 @@ stored.
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -17,9 +17,6 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.records import Partitions, Record
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import ShardResult
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 class AssignmentReason(Enum):
@@ -68,7 +65,7 @@ class MemberPush(Struct, frozen=True):
     message: AssignmentPush | ServiceError
 
 
-class GroupResult(ShardResult[T, Record], frozen=True):
+class GroupResult[T](ShardResult[T, Record], frozen=True):
     """The result of a group handler. Once its records are stored, the reply is sent, followed by
     the pushes. ``scope`` is a group id if both depend only on the members of that group."""
 
@@ -76,7 +73,7 @@ class GroupResult(ShardResult[T, Record], frozen=True):
     # The (group id, member id) of each classic member whose join or sync this result answers.
     answered_members: Sequence[tuple[str, str]] = ()
 
-    def with_reply(self, reply: U) -> "GroupResult[U]":
+    def with_reply[U](self, reply: U) -> "GroupResult[U]":
         """Return the same result with a different reply."""
         return cast("GroupResult[U]", replace(self, reply=reply))
 
@@ -104,7 +101,7 @@ class GroupResultBuilder:
         """Respond to a held request. ``reply`` may be a ServiceError."""
         self.answers.append((ticket, reply))
 
-    def result(self, reply: T, *, divisible: bool = False, scope: str = "") -> GroupResult[T]:
+    def result[T](self, reply: T, *, divisible: bool = False, scope: str = "") -> GroupResult[T]:
         """The result with everything collected so far."""
         return GroupResult(
             reply, self.records, divisible, scope, self.answers, self.pushes, self.answered_members

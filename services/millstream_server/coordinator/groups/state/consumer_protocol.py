@@ -31,7 +31,7 @@ def topics_of(group: ConsumerGroup, member: ClassicMember) -> tuple[str, ...] | 
         return None
     try:
         names, _ = _read_topics(_subscription(group, member))
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         return None
     return tuple(sorted(names))
 
@@ -43,7 +43,7 @@ def partitions_of(group: ConsumerGroup, member_id: str, topics: TopicIndex) -> P
         return NO_PARTITIONS
     try:
         return _assigned(group, member_id, topics)
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         return NO_PARTITIONS
 
 
@@ -60,7 +60,7 @@ def may_be_reading(
     subscription = _subscription(group, group.classic_members[member_id])
     try:
         return partition in _assigned(group, member_id, topics) | _owned(subscription, topics)
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         return True
 
 

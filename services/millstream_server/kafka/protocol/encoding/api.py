@@ -2,7 +2,6 @@
 
 import struct
 from collections.abc import Callable, Mapping
-from typing import Generic, TypeVar
 
 from msgspec import Struct
 
@@ -14,9 +13,6 @@ from millstream_server.kafka.protocol.encoding.wire import (
     size_error,
     skip_tagged_fields,
 )
-
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 # The start of every request: API key, version, correlation id and length of the client id.
 REQUEST_HEAD = struct.Struct(">hhih")
@@ -32,7 +28,7 @@ class Structure(Struct, gc=False):
     so the garbage collector need not track them."""
 
 
-class Api(Struct, Generic[Request, Response], frozen=True):
+class Api[Request, Response](Struct, frozen=True):
     """The request readers and response writers of one API, by version."""
 
     key: int
@@ -64,7 +60,7 @@ class Api(Struct, Generic[Request, Response], frozen=True):
             reason = "it is truncated"
         except MalformedRequestError as error:
             reason = str(error)
-        except (struct.error, IndexError):
+        except struct.error, IndexError:
             reason = "it is truncated"
         except UnicodeDecodeError:
             reason = "a string is not UTF-8"

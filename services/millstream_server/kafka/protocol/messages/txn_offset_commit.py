@@ -42,7 +42,7 @@ class TxnOffsetCommitRequest(Structure):
     group_id: str = ""
     producer_id: int = 0
     producer_epoch: int = 0
-    generation_id: int = -1
+    generation_id_or_member_epoch: int = -1
     member_id: str = ""
     group_instance_id: str | None = None
     topics: Sequence[TxnOffsetCommitRequestTopic] = ()
@@ -250,7 +250,7 @@ def _read_txn_offset_commit_request_v3(
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     group_id = str(data[at : (at := at + size)], "utf-8")
-    [producer_id, producer_epoch, generation_id] = _LAYOUT_3.unpack_from(data, at)
+    [producer_id, producer_epoch, generation_id_or_member_epoch] = _LAYOUT_3.unpack_from(data, at)
     at += 14
     size = data[at] - 1
     at += 1
@@ -286,7 +286,7 @@ def _read_txn_offset_commit_request_v3(
         group_id,
         producer_id,
         producer_epoch,
-        generation_id,
+        generation_id_or_member_epoch,
         member_id,
         group_instance_id,
         topics,

@@ -140,7 +140,7 @@ def _uniform_times_ns(times: list[str]) -> Integers | None:
     each hour and zone, and the others follow from their digits."""
     try:
         joined = "\n".join([*times, ""]).encode()
-    except (TypeError, UnicodeEncodeError):  # A time is no text, or has a lone surrogate.
+    except TypeError, UnicodeEncodeError:  # A time is no text, or has a lone surrogate.
         return None
     zeroed = byte_kernels.translate(joined, _ZERO_DIGITS)
     width = len(joined) // len(times)

@@ -14,7 +14,7 @@ Any producer can write these headers. A record whose last header does not fit wa
 import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 from millstream.record.reserved_headers import STREAM_HEADER, STREAM_MARK
@@ -27,8 +27,6 @@ from millstream_server.logs.formats.level_names import LEVELS, rank_of
 from millstream_server.logs.formats.text import without_surrogates
 
 Labels = dict[str, str]
-#: An offset, or an array of offsets.
-_Offsets = TypeVar("_Offsets", bound=Any)
 
 TOPIC = "topic"
 SERVICE_NAME = "service_name"
@@ -295,10 +293,11 @@ def loki_nanos(
     return (nanos_of(value, timestamp_ms) or derived_nanos(*place)) if pushed is None else pushed
 
 
-def derived_nanos(topic: str, partition: int, offset: _Offsets) -> _Offsets:
+def derived_nanos[Offsets: Any](topic: str, partition: int, offset: Offsets) -> Offsets:
     """Return a number from 1 to 999,999. It rises with the offset, and wraps after the largest.
-    Grafana pages by time alone, so the lines of one millisecond need distinct times."""
-    nanos: _Offsets = (offset + _shift(topic, partition)) % (NANOS_PER_MS - 1) + 1
+    Grafana pages by time alone, so the lines of one millisecond need distinct times.
+    ``offset`` may also be an array of offsets."""
+    nanos: Offsets = (offset + _shift(topic, partition)) % (NANOS_PER_MS - 1) + 1
     return nanos
 
 

@@ -69,7 +69,7 @@ def parse_object(text: str) -> dict[str, Any] | None:
         # msgspec keeps only the last value of a repeated key. The result then lacks a colon, which
         # only an escaped colon could make up for.
         is_exact = encode_colons(fields).count(b":") == text.count(":")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         is_exact = False
     has_escapes = "\\" in text and COLON_OR_ESCAPE.search(text)
     if not is_exact or has_escapes:

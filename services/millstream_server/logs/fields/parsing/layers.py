@@ -275,7 +275,7 @@ def _from_bytes(numbers: list[Any]) -> str | list[Any]:
     """journald writes a message with control characters as an array of bytes."""
     try:
         return visible_text(bytes(map(int, numbers)).decode("utf-8", "replace"))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return numbers
 
 

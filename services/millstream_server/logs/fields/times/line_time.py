@@ -55,7 +55,7 @@ def line_time_ns(
             for value in msgspec.structs.astuple(decode_json_times(text)):
                 if value and (time_ns := parse_time_ns(str(value), zone, reference_ns, layouts)):
                     return time_ns
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass  # The full parser accepts more.
     else:
         before = BEFORE_TIME.match(text)

@@ -33,7 +33,7 @@ def decode_if_quick(body: bytes, *, is_json: bool, encoding: str) -> LokiPush | 
         if not is_json and encoding in ("", "snappy"):
             data = compression.decompress(compression.SNAPPY, body, _ON_LOOP_PROTOBUF_BYTES_MAX)
             return decode_protobuf(data, is_on_loop=True)
-    except (TooSlowForEventLoopError, compression.DecompressionError, ValueError):
+    except TooSlowForEventLoopError, compression.DecompressionError, ValueError:
         pass
     return None
 

@@ -144,7 +144,7 @@ def _of_rfc_3339(text: str) -> int:
     try:
         time.FromJsonString(text)
         return time.ToNanoseconds()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError("the time of an entry is not in the format of RFC 3339") from None
 
 

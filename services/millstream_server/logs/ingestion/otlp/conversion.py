@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, chain, repeat
 from operator import floordiv, mod
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 from msgspec import Struct
@@ -52,9 +51,6 @@ _SPAN_UNIT_WARNING = (
     "a span has no start, or a start in 1970, so it is stored with the time at which it was "
     "received: startTimeUnixNano and endTimeUnixNano must be in nanoseconds"
 )
-
-_Record = TypeVar("_Record")
-_Message = TypeVar("_Message", LogRecord, Span)
 
 
 class ScopeRecords(Struct):
@@ -247,11 +243,11 @@ def _timestamp_ms(time_ns: int, observed_ns: int, result: ConvertedRecords) -> i
     return time_ns // _NS_PER_MS
 
 
-def _each_valid(
+def _each_valid[Record](
     scope_logs: bytes,
-    read: Callable[[bytes, ConvertedRecords], _Record],
+    read: Callable[[bytes, ConvertedRecords], Record],
     result: ConvertedRecords,
-) -> Iterator[_Record]:
+) -> Iterator[Record]:
     for data in records_in(scope_logs):
         try:
             yield read(data, result)
@@ -276,7 +272,9 @@ def _repaired_span(messages: JsonMessages | None, data: bytes, result: Converted
     return span.SerializeToString()
 
 
-def _decoded(message_type: type[_Message], data: bytes, result: ConvertedRecords) -> _Message:
+def _decoded[Message: (LogRecord, Span)](
+    message_type: type[Message], data: bytes, result: ConvertedRecords
+) -> Message:
     message, pruned = decode(message_type, data)
     if pruned:
         result.warnings.add(PRUNED_WARNING)

@@ -10,7 +10,7 @@ completely is recognized.
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import cache, lru_cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 from msgspec import Struct
@@ -73,8 +73,6 @@ _ON_LOOP_BYTES_MAX = 32 * 1024
 _CACHED_BYTES_MAX = 2 * 1024
 _CACHED_MAX = 1024
 
-_Message = TypeVar("_Message", bound=Message)
-_Result = TypeVar("_Result")
 _ToSource = Callable[[Resource], tuple[LineSource, ResourceFields]]
 
 
@@ -281,14 +279,14 @@ class _RunningExport(Struct):
                 return converted
         return await convert_in_worker(self._writer.submit_to_worker, signal.name, piece, are_json)
 
-    async def _shared(
-        self, message_type: type[_Message], data: memoryview, read: Callable[[_Message], _Result]
-    ) -> _Result | ServiceError:
+    async def _shared[Parsed: Message, Result](
+        self, message_type: type[Parsed], data: memoryview, read: Callable[[Parsed], Result]
+    ) -> Result | ServiceError:
         """Decode a resource or a scope and pass it to ``read``, or return the error that rejects
         its records. The result is cached for other exports, so the caller must not change it."""
         if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
             return _too_large(message_type.DESCRIPTOR, len(data))
-        result: _Result
+        result: Result
         try:
             if len(data) <= _CACHED_BYTES_MAX:
                 result, pruned = _cached(message_type, bytes(data), read)

@@ -13,7 +13,7 @@ from binascii import hexlify
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from itertools import chain, compress, count, repeat
 from operator import floordiv, gt, mod, mul, not_
-from typing import Any, TypeVar
+from typing import Any
 
 from millstream_server.logs.ingestion.otlp import lines
 from millstream_server.logs.ingestion.otlp.core_fields import (
@@ -22,9 +22,6 @@ from millstream_server.logs.ingestion.otlp.core_fields import (
     json_texts,
 )
 from millstream_server.logs.ingestion.otlp.lines import LineScope
-
-_Key = TypeVar("_Key", bound=Hashable)
-_Value = TypeVar("_Value")
 
 
 def joined(
@@ -46,14 +43,14 @@ def joined(
     return result
 
 
-def repeated(values: Sequence[_Value], counts: Sequence[int]) -> list[_Value]:
+def repeated[Value](values: Sequence[Value], counts: Sequence[int]) -> list[Value]:
     """Return the value of each scope once for each of its records."""
     if len(values) == 1:
         return [values[0]] * counts[0]
     return list(chain.from_iterable(map(repeat, values, counts)))
 
 
-def looked_up(table: dict[_Key, _Value], keys: Iterable[_Key]) -> list[_Value]:
+def looked_up[Key: Hashable, Value](table: dict[Key, Value], keys: Iterable[Key]) -> list[Value]:
     """Return the value of each key."""
     return list(map(table.__getitem__, keys))
 

@@ -172,6 +172,6 @@ def _elements_of(run: memoryview) -> list[bytes]:
     array = b"[" + run + b"]"
     try:
         return list(map(bytes, _split_elements(array)))
-    except (msgspec.DecodeError, RecursionError):  # An invalid record is rejected alone, later.
+    except msgspec.DecodeError, RecursionError:  # An invalid record is rejected alone, later.
         cursor = JsonCursor(array)
         return [bytes(cursor.value()) for _ in cursor.elements()]

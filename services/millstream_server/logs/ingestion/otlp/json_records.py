@@ -83,7 +83,7 @@ def usual_record(text: bytes) -> PlainRecord | None:
         )
         attributes = {pair.key: _plain(pair.value, 0) for pair in record.attributes}
         return scalars, _plain(record.body, 0), attributes
-    except (ValueError, OverflowError, RecursionError, msgspec.DecodeError):
+    except ValueError, OverflowError, RecursionError, msgspec.DecodeError:
         return None
 
 
@@ -98,7 +98,7 @@ def usual_columns(texts: Iterable[bytes]) -> RecordColumns | None:
             scalars[name] = list(map(bytes.fromhex, scalars[name]))
         bodies = _plain_values(list(map(attrgetter("body"), records)), 0)
         return RecordColumns(bodies, attribute_objects(records), **scalars)
-    except (ValueError, OverflowError, RecursionError, msgspec.DecodeError):
+    except ValueError, OverflowError, RecursionError, msgspec.DecodeError:
         return None
 
 

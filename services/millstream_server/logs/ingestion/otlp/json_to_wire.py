@@ -60,7 +60,7 @@ def message_bytes(descriptor: Any, document: object, strict: bool) -> bytes:
                 out += encode(value)
             except InvalidField:
                 raise
-            except (ValueError, TypeError, OverflowError):
+            except ValueError, TypeError, OverflowError:
                 raise InvalidField(f"{name} must be {expected}") from None
         elif strict and value is not None and name != _EXPECTED_UNKNOWN:
             raise UnknownField(descriptor, name)

@@ -41,7 +41,7 @@ def shortened_span(line: bytes, bytes_max: int) -> bytes:
         return line
     try:
         span = _decode(line)
-    except (ValueError, RecursionError):  # A mask's expression may have replaced any text.
+    except ValueError, RecursionError:  # A mask's expression may have replaced any text.
         return line
     span["shortened_from_bytes"] = len(line)
     exception = span.get("exception")

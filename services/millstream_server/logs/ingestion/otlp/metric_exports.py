@@ -43,7 +43,7 @@ class MetricExports:
                 await yield_time_slice()
             try:
                 points += points_in(run.encoded)
-            except (DecodeError, msgspec.DecodeError, RecursionError):
+            except DecodeError, msgspec.DecodeError, RecursionError:
                 raise ServiceError(Reason.INVALID_REQUEST, "a Metric cannot be decoded") from None
             message = _NOT_STORED
         self._count_points(points)

@@ -5,7 +5,7 @@ byte is written as ``\xNN``, which keeps its value. Values that are nested deepe
 allows are replaced with a placeholder.
 """
 
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import DecodeError, Message
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue
@@ -19,10 +19,8 @@ PRUNED_WARNING = f"values were replaced with {TOO_DEEP}"
 _DEPTH_MAX = 96
 _PLACEHOLDER = AnyValue(string_value=TOO_DEEP).SerializeToString()
 
-_Message = TypeVar("_Message", bound=Message)
 
-
-def decode(message_type: type[_Message], data: bytes) -> tuple[_Message, bool]:
+def decode[Parsed: Message](message_type: type[Parsed], data: bytes) -> tuple[Parsed, bool]:
     """Return the message, and whether a value in it was replaced with ``TOO_DEEP``. Raises
     ValueError if the bytes are not a message of this type."""
     try:

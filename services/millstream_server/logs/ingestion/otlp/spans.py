@@ -47,7 +47,7 @@ def usual_json_spans(texts: Iterable[bytes]) -> DecodedSpans | None:
     """Decode spans, or return None if any is invalid, or is not written as exporters do."""
     try:
         return _decoded(list(map(_decode_json, texts)), attribute_objects)
-    except (ValueError, OverflowError, RecursionError, msgspec.DecodeError):
+    except ValueError, OverflowError, RecursionError, msgspec.DecodeError:
         return None
 
 

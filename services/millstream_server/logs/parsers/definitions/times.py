@@ -85,7 +85,7 @@ def rule_time_ns(rule: ParserRule, text: str, zone: tzinfo, reference_ns: int | 
             return _time_ns(found.groupdict(), zone, reference_ns)
         longer = _with_iso_date(text, rule.time_layout, reference_ns)
         return parse_time_ns(longer, zone, reference_ns)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

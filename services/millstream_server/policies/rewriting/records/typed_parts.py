@@ -112,7 +112,7 @@ def masked_part(
         rest, has_secret = _masked_rest(mask, part, framed, is_secret=is_secret, may_grow=may_grow)
     except TooLargeError:
         return data, True
-    except (MalformedError, WireFormatError):
+    except MalformedError, WireFormatError:
         if part.line is None:
             # Its bytes lack the names of its fields, and other readers may ignore its flaw.
             return data, part.is_unreadable_in(record) and _has_masked_name(mask, part.decoder)

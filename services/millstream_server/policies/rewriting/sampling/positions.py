@@ -91,7 +91,7 @@ def sample_positions(rows: SelectedRows, grouping: Grouping) -> NDArray[np.float
 
 def line_positions(lines: Sequence[SampledLine], grouping: Grouping) -> NDArray[np.float64]:
     """Return ``sample_positions`` for records that are not in columns."""
-    groups = np.array([_group_of_line(each.line, grouping) for each in lines])
+    groups: Integers = np.array([_group_of_line(each.line, grouping) for each in lines])
     own = np.array([(crc32(line.value), time_ms, offset) for line, time_ms, offset in lines])
     groups = _in_minutes(groups, own[:, 1], grouping)
     return _spread(np.where(groups == _NO_GROUP, _own_group(*own.T), groups))

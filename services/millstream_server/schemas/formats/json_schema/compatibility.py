@@ -34,7 +34,7 @@ def compare(reader: Node, writer: Node, root: str) -> list[Incompatibility]:
     """Return the reasons why the reader could reject a document. Paths start with ``root``."""
     try:
         return findings.report(root, _Comparison().compare(reader, [writer]))
-    except (TooComplexError, RecursionError):
+    except TooComplexError, RecursionError:
         return [too_complex(root)]
 
 

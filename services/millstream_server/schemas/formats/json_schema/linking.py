@@ -174,7 +174,7 @@ class Documents:
                 opaque = Specification.OPAQUE.create_resource(resource.contents)
                 registry: Registry[Any] = Registry().with_resource("", opaque)
                 contents = registry.resolver().lookup(f"#{fragment}").contents
-        except (Unresolvable, LookupError, TypeError, ValueError):
+        except Unresolvable, LookupError, TypeError, ValueError:
             raise invalid(
                 origin.location, f"the reference {quote(reference)} points to nothing"
             ) from None

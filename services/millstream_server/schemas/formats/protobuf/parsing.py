@@ -90,7 +90,7 @@ def _check_size(text: str, subject: str) -> None:
 def _decode(text: str) -> FileDescriptorProto:
     try:
         file = FileDescriptorProto.FromString(base64.b64decode(text))
-    except (binascii.Error, DecodeError):
+    except binascii.Error, DecodeError:
         raise InvalidSchemaError(_NEITHER_FORM) from None
     # Many short words decode to unknown fields.
     if not file.ListFields():

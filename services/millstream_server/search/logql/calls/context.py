@@ -1,7 +1,5 @@
 """The caller of a LogQL query, and the searches that run it."""
 
-from typing import TypeVar
-
 from msgspec import Struct, field
 
 from millstream_server.runtime.rpc.callers import Caller
@@ -9,8 +7,6 @@ from millstream_server.search.logql.rewrites.runnable import runnable
 from millstream_server.search.logql.rewrites.tenant_label import TENANT_PREFIX
 from millstream_server.search.logql.syntax.tree import Matcher, Query
 from millstream_server.search.service import Searches
-
-_Query = TypeVar("_Query", bound=Query)
 
 
 class QueryContext(Struct, frozen=True):
@@ -46,6 +42,6 @@ class QueryContext(Struct, frozen=True):
         """As in Loki, ``__tenant_id__`` exists only in a query of several tenants."""
         return len(self.tenants) > 1
 
-    def runnable(self, query: _Query) -> _Query:
+    def runnable[Kind: Query](self, query: Kind) -> Kind:
         """Return the rewritten query. Raises LogQLError."""
         return runnable(query, self.now_ns, has_tenant_label=self.has_tenant_label)

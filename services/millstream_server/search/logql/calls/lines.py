@@ -74,7 +74,7 @@ async def sample_lines(
 
 async def follow_lines(
     context: QueryContext, query: LogQuery, start_ns: int, *, limit: int
-) -> AsyncGenerator[LogLines, None]:
+) -> AsyncGenerator[LogLines]:
     """Yield the newest stored lines, oldest first, and then the lines that arrive. A result may be
     empty. Raises ServiceError."""
     options = search_pb.SearchRequest(limit=limit, newest_first=True, follow=True)
@@ -90,7 +90,7 @@ async def follow_lines(
 
 
 async def _stored_lines(
-    responses: AsyncGenerator[search_pb.SearchResponse, None],
+    responses: AsyncGenerator[search_pb.SearchResponse],
 ) -> tuple[LogLines, search_pb.SearchResponse | None]:
     """Return the stored lines, and the first response about new lines if the search follows."""
     entries: list[LogEntry] = []

@@ -9,7 +9,6 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from itertools import islice
-from typing import TypeVar
 
 import msgspec
 
@@ -22,7 +21,6 @@ from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, TENA
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.streams.merge import StreamTotals
 
-T = TypeVar("T")
 _ITEMS_PER_STEP = 1000
 
 
@@ -104,7 +102,7 @@ async def listed(
     return totals, list(dict.fromkeys(warnings))
 
 
-async def _sorted(items: Iterable[str], decode: Callable[[str], T]) -> list[T]:
+async def _sorted[T](items: Iterable[str], decode: Callable[[str], T]) -> list[T]:
     """Sort and decode items in short steps of the event loop."""
     unsorted = iter(items)
     runs = []

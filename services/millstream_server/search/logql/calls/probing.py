@@ -114,7 +114,7 @@ class _Prober:
                 self._samples[key], _ = await query_lines(
                     own, query, times.start, times.stop, limit=_SAMPLE_LINES, backward=True
                 )
-            except (ServiceError, LogQLError):  # A missing hint must not cost the query its result.
+            except ServiceError, LogQLError:  # A missing hint must not cost the query its result.
                 self._samples[key] = []
         return self._samples[key]
 

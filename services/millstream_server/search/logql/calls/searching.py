@@ -68,7 +68,7 @@ async def search(
     aggregation: Aggregation,
     options: pb.SearchRequest,
     selection: Selection | None = None,
-) -> AsyncGenerator[pb.SearchResponse, None]:
+) -> AsyncGenerator[pb.SearchResponse]:
     """Yield the responses of a search over the selected topics. A metric query passes its
     ``selection``, which names further labels. Raises ServiceError."""
     pattern, accepts_topic = topic_selection(context, query)

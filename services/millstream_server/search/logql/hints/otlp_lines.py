@@ -161,7 +161,7 @@ def _otlp_line(entry: LogEntry) -> _OtlpLine | None:
         return None
     try:
         line = msgspec.json.decode(entry.line, type=_OtlpLine)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
     # The logging handler writes similar lines, whose times are less precise.
     is_otlp = _TIME_IN_NANOSECONDS.fullmatch(line.time) if line.time else line.attributes

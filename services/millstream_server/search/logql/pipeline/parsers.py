@@ -47,7 +47,7 @@ def extract_json(stage: Json, needed: Needed, line: ProcessedLine) -> None:
         for name, path in stage.extractions:
             if value := _value_at(document, path):
                 line.extract(name, value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         line.fail(*json_error(stage))
 
 
@@ -129,7 +129,7 @@ def _value_at(value: msgspec.Raw, path: tuple[str | int, ...]) -> str | None:
                 if isinstance(step, str)
                 else _decode_elements(value)[step]
             )
-    except (LookupError, msgspec.ValidationError):
+    except LookupError, msgspec.ValidationError:
         return None
     text = bytes(value).decode()
     if text == "null":

@@ -1,16 +1,15 @@
 """Replaces nodes in a syntax tree."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Struct
 from msgspec.structs import astuple
 
-_Root = TypeVar("_Root")
-_Node = TypeVar("_Node", bound=Struct)
 
-
-def with_replaced(root: _Root, kind: type[_Node], change: Callable[[_Node], Struct]) -> _Root:
+def with_replaced[Root, Node: Struct](
+    root: Root, kind: type[Node], change: Callable[[Node], Struct]
+) -> Root:
     """Return a tree in which ``change`` has replaced each outermost node of a kind."""
 
     def visit(node: Any) -> Any:
@@ -20,4 +19,4 @@ def with_replaced(root: _Root, kind: type[_Node], change: Callable[[_Node], Stru
             return type(node)(*map(visit, astuple(node)))
         return tuple(map(visit, node)) if isinstance(node, tuple) else node
 
-    return cast(_Root, visit(root))
+    return cast(Root, visit(root))

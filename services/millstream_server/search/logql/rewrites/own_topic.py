@@ -6,19 +6,16 @@ after a parser, can only mean the field. Such a parser is followed by
 ``| label_format topic=topic_extracted``, unless the query knows the longer name.
 """
 
-from typing import TypeVar
-
 from millstream_server.logs.fields.loki.streams import EXTRACTED, TOPIC
 from millstream_server.search.logql.pipeline.formats import templates_of
 from millstream_server.search.logql.rewrites.nodes import with_replaced
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.printer import format_query
 
-_Query = TypeVar("_Query", bound=tree.Query)
 _RENAME = tree.LabelFormat(((TOPIC, TOPIC + EXTRACTED),))
 
 
-def with_own_topic(query: _Query) -> _Query:
+def with_own_topic[Query: tree.Query](query: Query) -> Query:
     """Return a query in which the field has replaced the label, wherever the query means it."""
     if TOPIC + EXTRACTED in format_query(query):
         return query

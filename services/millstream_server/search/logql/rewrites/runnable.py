@@ -1,7 +1,6 @@
 """Applies all rewrites to a query."""
 
 from functools import partial
-from typing import TypeVar
 
 from millstream_server.search.logql.rewrites.nodes import with_replaced
 from millstream_server.search.logql.rewrites.own_topic import with_own_topic
@@ -12,10 +11,8 @@ from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.templates.functions.table import NOW, NOW_VARIABLE
 from millstream_server.search.logql.templates.parser import parse_template
 
-_Query = TypeVar("_Query", bound=tree.Query)
 
-
-def runnable(query: _Query, now_ns: int, *, has_tenant_label: bool) -> _Query:
+def runnable[Query: tree.Query](query: Query, now_ns: int, *, has_tenant_label: bool) -> Query:
     """Return the query that searches run. Raises LogQLError if that exceeds a limit."""
     result = with_replaced(with_own_topic(query), tree.Template, partial(_with_now, now_ns))
     if has_tenant_label:

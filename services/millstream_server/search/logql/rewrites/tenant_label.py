@@ -6,7 +6,7 @@ line, so the usual sums are instead grouped by ``topic`` and relabelled afterwar
 """
 
 import re
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -19,7 +19,6 @@ TENANT_ID = "__tenant_id__"
 #: The topic of a tenant is its name with this prefix.
 TENANT_PREFIX = "logs."
 
-_Query = TypeVar("_Query", bound=tree.Query)
 _TEMPLATE = tree.Template(f'{{{{trimPrefix "{TENANT_PREFIX}" .{TOPIC}}}}}')
 _SET_LABEL = tree.LabelFormat(((TENANT_ID, _TEMPLATE),))
 
@@ -29,9 +28,9 @@ def without_matchers_of(name: str, query: tree.LogQuery) -> tree.LogQuery:
     return replace(query, matchers=tuple(each for each in query.matchers if each.name != name))
 
 
-def with_tenant_label(query: _Query) -> _Query:
+def with_tenant_label[Query: tree.Query](query: Query) -> Query:
     """Return a query whose lines have the label, if the query names it."""
-    return cast(_Query, _labelled(query)) if TENANT_ID in format_query(query) else query
+    return cast(Query, _labelled(query)) if TENANT_ID in format_query(query) else query
 
 
 def _labelled(node: tree.Query) -> tree.Query:

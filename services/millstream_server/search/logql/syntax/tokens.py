@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from millstream._text.slips import CURLY_QUOTES
 from millstream_server.search.logql.errors import LogQLError
@@ -38,8 +38,6 @@ _ADVICE = {
     "$": "a variable was not replaced; define it in Grafana, or write its value",
     ".": "a label's name cannot contain a dot; write an underscore instead",
 }
-
-T = TypeVar("T")
 
 
 class Token(NamedTuple):
@@ -116,7 +114,7 @@ class Tokens:
         """Consume a number with its optional sign and unit, and return its text."""
         return self.accept("-", "+") + self.take("number", description)
 
-    def separated(self, read: Callable[[], T], separator: str = ",") -> tuple[T, ...]:
+    def separated[T](self, read: Callable[[], T], separator: str = ",") -> tuple[T, ...]:
         """Consume a list of one or more items."""
         items = [read()]
         while self.accept(separator):

@@ -2,12 +2,10 @@
 
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
-_Sorted = TypeVar("_Sorted", bound=tuple[Any, ...])
 #: Yields after each step, and then returns a result.
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 
 _STEP_BYTES = 64 * 1024
 # A group takes about as long as this many bytes of its partial statistics.
@@ -28,18 +26,18 @@ class Pace:
         return steps > 0
 
 
-def in_portions(items: Iterable[T]) -> Iterator[list[T]]:
+def in_portions[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Yield a copy of some items, in lists that each take one step."""
     copy = list(items)
     for start in range(0, len(copy), ITEMS_PER_STEP):
         yield copy[start : start + ITEMS_PER_STEP]
 
 
-def sorted_in_steps(items: list[_Sorted]) -> Steps[list[_Sorted]]:
+def sorted_in_steps[Sorted: tuple[Any, ...]](items: list[Sorted]) -> Steps[list[Sorted]]:
     """Sort tuples."""
     if len(items) <= ITEMS_PER_STEP:
         return sorted(items)
-    runs: deque[list[_Sorted]] = deque()
+    runs: deque[list[Sorted]] = deque()
     for portion in in_portions(items):
         runs.append(sorted(portion))
         yield

@@ -146,7 +146,8 @@ class _Texts:
     ) -> NDArray[Any]:
         """Return the converted text of each row, or the default for a missing or empty one."""
         values = [convert(text) if text else default for text in self._texts]
-        return np.array(values, dtype).take(self._codes)
+        by_row: NDArray[Any] = np.array(values, dtype).take(self._codes)
+        return by_row
 
 
 def main_text(

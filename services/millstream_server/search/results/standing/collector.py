@@ -115,7 +115,7 @@ class StandingCollector(LineCollector):
             size_bytes -= result.ByteSize()
             try:
                 count.add(rows, shared)
-            except (OSError, UnreadableError, NotCachedError, RegistryNeeded):
+            except OSError, UnreadableError, NotCachedError, RegistryNeeded:
                 raise
             except Exception as error:  # noqa: BLE001 (one query must not stop all other alerts)
                 result.loss = f"some lines could not be counted ({type(error).__name__})"

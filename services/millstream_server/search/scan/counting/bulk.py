@@ -8,14 +8,12 @@ from functools import partial
 from hashlib import blake2b
 from itertools import compress, count, repeat
 from operator import add, not_
-from typing import TypeVar
 
 from millstream_server.logs.fields.own_values.value_groups import group_texts
 from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest, has_other_notation
 
-_Key = TypeVar("_Key", bound=Hashable)
 _hash = partial(blake2b, digest_size=len(digest("")) // 2)
 # Without its digits and its sign, a number with a fraction or an exponent begins with one of these.
 _NUMBER_REMAINS = (b"\n.\n", b"\ne", b"\n.e")
@@ -69,7 +67,9 @@ def series_names(digests: Sequence[Sequence[str]], group_count: int) -> list[str
     return list(map(" ".join, zip(*digests, strict=True))) if digests else [""] * group_count
 
 
-def add_counts(totals: dict[_Key, int], keys: Sequence[_Key], counts: Iterable[int]) -> None:
+def add_counts[Key: Hashable](
+    totals: dict[Key, int], keys: Sequence[Key], counts: Iterable[int]
+) -> None:
     """Add a count to the total of each key. A key may occur more than once."""
     # Each sum is computed only after the previous one has been stored.
     sums = map(add, map(totals.get, keys, repeat(0)), counts)

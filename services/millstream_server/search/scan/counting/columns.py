@@ -245,7 +245,7 @@ def at_borders(times_ms: Integers, count: SearchCounting) -> Booleans:
 def _buckets(times_ms: Integers, count: SearchCounting) -> Integers:
     """Return a number for the bucket of each time. Subtracting the origin could overflow."""
     if count.interval_ms >= _OVERFLOW_MS:
-        return ((times_ms.astype(object) - count.origin_ms) // count.interval_ms).astype(np.int64)
+        return np.array((times_ms.astype(object) - count.origin_ms) // count.interval_ms, np.int64)
     buckets = times_ms // count.interval_ms
     shift_ms = count.origin_ms % count.interval_ms
     if shift_ms:

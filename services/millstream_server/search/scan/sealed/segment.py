@@ -14,7 +14,7 @@ from copy import copy
 from functools import cached_property, partial
 from itertools import compress
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -100,7 +100,6 @@ from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.sealed.cached import NotCachedError
 from millstream_server.storage.sealed.manifest import CorruptFileError, RangeReader, SchemaNote
 
-T = TypeVar("T")
 # Decoded summaries take up to about this many times the memory of their bytes.
 _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
@@ -596,7 +595,7 @@ class SearchedSegment:
         except CorruptFileError as error:
             raise UnreadableError(str(error)) from error
 
-    def _summary(self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
+    def _summary[T](self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
         def load() -> tuple[T, int]:
             version = self._file.manifest.parser.version
             sections = None if self._index is None else read_summaries(self._index, kind, version)

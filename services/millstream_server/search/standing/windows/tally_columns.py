@@ -2,12 +2,9 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice, repeat
-from typing import TypeVar
 
 from millstream_protocol.v1.standing_scan_pb2 import TallyColumns
 from millstream_server.search.standing.windows.model import NO_SHIFTS, TimeShifts
-
-T = TypeVar("T")
 
 
 def append_tally(
@@ -51,7 +48,7 @@ def labels_by_tally(columns: TallyColumns) -> Iterator[tuple[str, ...]]:
     return zip(*(labels[index::width] for index in range(width)), strict=True)
 
 
-def newest_by_tally(columns: TallyColumns, entries: Iterable[T]) -> Iterator[list[T]]:
+def newest_by_tally[T](columns: TallyColumns, entries: Iterable[T]) -> Iterator[list[T]]:
     """Divide the entries for the newest lines of all tallies into a list for each tally."""
     rest = iter(entries)
     return (list(islice(rest, count)) for count in columns.newest_counts[:])

@@ -60,7 +60,7 @@ def parse_jwks(data: bytes) -> KeySet:
     """Raises ValueError if the data is not a JWKS."""
     try:
         document = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError("the content is not JSON") from None
     if not isinstance(document, dict) or not isinstance(document.get("keys"), list):
         raise ValueError('the content is not a JWKS, because it has no list named "keys"')
@@ -129,7 +129,7 @@ def _public_key(members: Mapping[str, Any]) -> RSAKey | ECKey | OKPKey:
             name: base64.urlsafe_b64decode(members[name] + "=" * (-len(members[name]) % 4))
             for name in _NUMBERS_OF[key_type]
         }
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise ValueError(_MALFORMED) from None
     if key_type == "RSA" and int.from_bytes(numbers["n"]).bit_length() < _RSA_BITS_MIN:
         raise ValueError(f"has fewer than {_RSA_BITS_MIN} bits")
@@ -142,7 +142,7 @@ def _public_key(members: Mapping[str, Any]) -> RSAKey | ECKey | OKPKey:
         if key_type == "OKP":
             return OKPKey.import_key(bare)
         key = ECKey.import_key(bare)
-    except (JoseError, ValueError):
+    except JoseError, ValueError:
         raise ValueError(_MALFORMED) from None
     # Each coordinate has the full size of the curve (RFC 7518, section 6.2.1.2).
     if any(len(number) != (key.curve_key_size + 7) // 8 for number in numbers.values()):

@@ -2,7 +2,6 @@
 
 import hashlib
 from collections import OrderedDict
-from typing import TypeVar
 
 from millstream_server.runtime.rpc.callers import Login
 from millstream_server.runtime.system.interfaces import Clock
@@ -12,7 +11,6 @@ from millstream_server.security.authentication.jwt.signed_token import WrongSign
 from millstream_server.security.authentication.jwt.verification import key_name_of, login_of
 from millstream_server.security.config import JwtConfig
 
-_Result = TypeVar("_Result")
 _VERIFIED_MAX = 10_000
 _REJECTED_MAX = 1024
 
@@ -81,7 +79,9 @@ def _cache_key(token: str) -> bytes:
     return hashlib.sha256(token.encode(errors="replace")).digest()
 
 
-def _put(cache: OrderedDict[bytes, _Result], key: bytes, result: _Result, size_max: int) -> None:
+def _put[Result](
+    cache: OrderedDict[bytes, Result], key: bytes, result: Result, size_max: int
+) -> None:
     cache[key] = result
     cache.move_to_end(key)
     if len(cache) > size_max:

@@ -50,7 +50,7 @@ class SignedToken:
     def _json_object(self, data: bytes) -> dict[str, Any]:
         try:
             value = json.loads(data)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise self._malformed() from None
         if not isinstance(value, dict):
             raise self._malformed()

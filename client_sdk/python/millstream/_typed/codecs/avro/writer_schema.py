@@ -94,7 +94,7 @@ def datum_reader(root: Node) -> Callable[..., Any]:
         try:
             datum = read_from(stream, schema, None)
             check_varints(payload)
-        except (EOFError, LookupError, OverflowError):
+        except EOFError, LookupError, OverflowError:
             raise ValueError("its bytes are truncated, or do not match its schema") from None
         except RecursionError:
             raise ValueError("it is nested too deeply") from None

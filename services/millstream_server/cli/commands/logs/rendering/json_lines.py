@@ -42,7 +42,7 @@ def hit_object(record: SearchHit) -> dict[str, object]:
 def _is_valid(data: bytes) -> bool:
     try:
         _VALIDATOR.decode(data)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True
 

@@ -52,7 +52,7 @@ def decode_objects(values: Sequence[bytes]) -> tuple[JsonObjects, NDArray[np.int
 def _dict_in(value: bytes) -> Fields:
     try:
         return _decode_dict(value) if value[:1] == b"{" else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
 
 

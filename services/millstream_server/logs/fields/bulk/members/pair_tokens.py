@@ -141,4 +141,5 @@ class PairTokens:
 
 def _next_of(positions: Integers, starts: Integers, end: int) -> Integers:
     """Return the first position at or after each start, or else ``end``."""
-    return np.append(positions, end)[positions.searchsorted(starts)]
+    found: Integers = np.append(positions, end)[positions.searchsorted(starts)]
+    return found

@@ -73,7 +73,8 @@ class MemberValues(NamedTuple):
                 values.append(element)
         flat = self.within(np.array(indexes, np.intp), objects_of(values, len(values)))
         outer = first if flat.positions is None else flat.positions
-        return flat._replace(positions=np.maximum(np.array(positions, np.intp), outer)).flattened()
+        latest = np.maximum(np.array(positions, np.intp), outer, dtype=np.intp)
+        return flat._replace(positions=latest).flattened()
 
 
 class KeyEntries(NamedTuple):

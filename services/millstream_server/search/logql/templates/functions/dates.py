@@ -63,7 +63,7 @@ def _zone_named(name: str) -> tzinfo:
         raise ValueError("expected a time zone such as Europe/Berlin")
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, OSError):
+    except ZoneInfoNotFoundError, OSError:
         raise ValueError(f"the broker does not know the time zone {name}") from None
 
 

@@ -109,7 +109,7 @@ def parse_time(text: str, layout: str, zone: tzinfo) -> Time | None:
         return None
     try:
         local = _datetime_of(parts, zone)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     nanos = int(parts.get("fraction", "")[1:10].ljust(9, "0"))
     return Time((local - _EPOCH) // timedelta(seconds=1) * SECOND_NS + nanos, local.tzinfo or zone)
