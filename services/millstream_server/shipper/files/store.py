@@ -59,7 +59,7 @@ class PositionStore:
                 folder.mkdir(0o700, parents=True, exist_ok=True)
                 self._locks = os.open(folder / "positions.lock", os.O_RDWR | os.O_CREAT, 0o600)
             is_empty = read_only and not path.exists()
-            self._database = sqlite3.connect(":memory:" if is_empty else path, _BUSY_S)
+            self._database = sqlite3.connect(":memory:" if is_empty else path, timeout=_BUSY_S)
             (version,) = self._database.execute("PRAGMA user_version").fetchone()
             if version == 0:
                 self._database.executescript(_SCHEMA)

@@ -102,7 +102,7 @@ class _Processor(KafkaMember):
         committed = await self.producer.run(
             transaction,
             {place: current.positions[place] for place in taken},
-            generation_id=current.generation,
+            generation_id_or_member_epoch=current.generation,
             member_id=current.member_id,
             group_instance_id=self.instance_id,
         )

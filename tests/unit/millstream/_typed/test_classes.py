@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, Flag, IntFlag, StrEnum
 from io import BytesIO
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Generic, Literal, Optional, TypeVar
 from uuid import UUID, uuid4
 
 import fastavro
@@ -43,7 +43,7 @@ class Refunded:
 @dataclass
 class Tree:
     children: "list[Tree]"
-    twin: "Tree" | None = None
+    twin: Optional["Tree"] = None  # noqa: UP045
 
 
 def holder(hint, *default):

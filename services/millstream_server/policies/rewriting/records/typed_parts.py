@@ -179,7 +179,7 @@ def _ids_in(column: PackedStrings, ignored_sizes: Sequence[int] = ()) -> set[int
     """Return the ids of the items that begin with a prefix. No schema has the id 0."""
     if b"\0" not in column.data:
         return set()
-    bounds = np.append(0, np.frombuffer(column.ends, np.uint32))
+    bounds = np.concatenate(([0], np.frombuffer(column.ends, np.uint32)), dtype=np.int64)
     data = np.frombuffer(column.data, np.uint8)
     sizes = np.diff(bounds)
     starts = bounds[:-1][(sizes >= PREFIX_BYTES) & ~np.isin(sizes, ignored_sizes)]

@@ -133,10 +133,16 @@ def test_offset_fetch_reports_an_unstable_offset_in_its_partition(producer, grou
 def test_txn_offset_commit_rejects_invalid_requests_with_errors_that_clients_know(producer, group):
     assert not producer.add()
     epoch = group.poll(0).member_epoch
-    assert not producer.add_as_kafka(7, member_id="m", generation_id=epoch)
+    assert not producer.add_as_kafka(7, member_id="m", generation_id_or_member_epoch=epoch)
     for code, fields in [
-        (ErrorCode.illegal_generation, {"member_id": "m", "generation_id": epoch + 1}),
-        (ErrorCode.unknown_member_id, {"member_id": "other", "generation_id": epoch}),
+        (
+            ErrorCode.illegal_generation,
+            {"member_id": "m", "generation_id_or_member_epoch": epoch + 1},
+        ),
+        (
+            ErrorCode.unknown_member_id,
+            {"member_id": "other", "generation_id_or_member_epoch": epoch},
+        ),
         (ErrorCode.unknown_topic_or_partition, {"topic": "missing"}),
         (ErrorCode.invalid_producer_id_mapping, {"producer_id": -1}),
         (ErrorCode.invalid_producer_epoch, {"producer_epoch": -1}),

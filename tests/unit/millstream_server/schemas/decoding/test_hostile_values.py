@@ -78,7 +78,7 @@ HOSTILE = {
     ),
     "deep Protobuf": ("PROTOBUF", proto("M m = 1;"), nested(300), "too deeply"),
     "declared field": ("PROTOBUF", proto("bytes b = 1;"), b"\n" + varint(2**31 - 1), "truncated"),
-    "deep JSON": ("JSON", {}, b"[" * 100_000, "too deeply"),
+    "deep JSON": ("JSON", {}, b"[" * 900_000, "too deeply"),
     "invalid JSON": ("JSON", {}, b'{"a": "\xff"}', "not JSON"),
 }
 

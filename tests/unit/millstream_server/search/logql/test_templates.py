@@ -80,7 +80,7 @@ FAILURES = {
     "{{ if gt .n 500 }}{{ end }}": "convert a label with int or float64",
     "{{ bytes .a }}": "is not a size",
     '{{ toDateInZone "2006" "../x" "2021" }}': "expected a time zone",
-    '{{ repeat 9000 "[" | fromJson }}': "nested too deeply",
+    '{{ repeat 900000 "[" | fromJson }}': "nested too deeply",
     "{{ repeat 1000000000000 .a }}": "more than 2,097,152 characters",
     "{{ alignLeft 1000000000000 .a }}": "more than 2,097,152 characters",
     '{{ printf "%9999999s" .a }}': "more than 2,097,152 characters",
