@@ -43,7 +43,8 @@ func (b *Builder) Successor() *Builder {
 		timeDeltas:   room(old.timeDeltas, b.timeDeltas),
 		headerEnds:   room(old.headerEnds, b.headerEnds),
 		headerNames:  emptied(old.headerNames, b.headerNames),
-		headerValues: emptied(old.headerValues, b.headerValues)}
+		headerValues: emptied(old.headerValues, b.headerValues),
+	}
 }
 
 // Recycle gives the buffers to later builders. Nothing that Encode returned may be in use.
