@@ -2,7 +2,9 @@
 
 const INEXACT_NUMBER = /[:,[]\s*(-0|-?(\d{16}|\d+[.eE]))/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-const SHALLOW_LENGTH_MAX = 2_000;
+const STRING_OR_BRACKET = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
+// JSON.stringify may overflow the stack for a deeper value.
+const DEPTH_MAX = 1_000;
 // JSON.parse rounds numbers with more than 15 digits, such as ids, and forgets spellings such as
 // 1.0. Only recent browsers have JSON.rawJSON, so such a number becomes a string with this prefix.
 // The prefix is random, so that no record can contain it.
@@ -13,14 +15,24 @@ function keepDigits(token: string): string {
   return token.startsWith('"') || String(Number(token)) === token ? token : `"${EXACT}${token}"`;
 }
 
-/** Returns undefined if the text is not a JSON object or array. Only `jsonText` and `writeJson` can
- * write the result's values. */
+function isTooDeep(text: string): boolean {
+  if (text.length <= 2 * DEPTH_MAX) return false;
+  let depth = 0;
+  for (const [token] of text.matchAll(STRING_OR_BRACKET)) {
+    if (token === "[" || token === "{") depth += 1;
+    else if (token === "]" || token === "}") depth -= 1;
+    if (depth > DEPTH_MAX) return true;
+  }
+  return false;
+}
+
+/** Returns undefined if the text is not a JSON object or array, or is nested too deeply. Only
+ * `jsonText` and `writeJson` can write the result's values. */
 export function parseJson(text: string): object | undefined {
   if (!/^\s*[{[]/.test(text)) return undefined;
   try {
     const rounded = JSON.parse(text); // `keepDigits` relies on valid syntax.
-    // A value that is nested too deeply to be written again is treated as text.
-    if (text.length > SHALLOW_LENGTH_MAX) JSON.stringify(rounded);
+    if (isTooDeep(text)) return undefined;
     if (!INEXACT_NUMBER.test(text)) return rounded;
     return JSON.parse(text.replace(STRING_OR_NUMBER, keepDigits));
   } catch {

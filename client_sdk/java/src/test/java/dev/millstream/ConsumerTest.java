@@ -42,6 +42,11 @@ class ConsumerTest {
     broker = new ScriptedBroker();
   }
 
+  /** The common pool may have a single thread, which a blocking call would occupy. */
+  private static CompletableFuture<Void> inThread(Runnable call) {
+    return CompletableFuture.runAsync(call, Thread::startVirtualThread);
+  }
+
   private Consumer.Builder alone() {
     return Consumer.builder()
         .bootstrapServers(broker.address())
@@ -167,7 +172,7 @@ class ConsumerTest {
       admitWithTwoRecords();
       consumer.poll(LONG);
       consumer.poll(LONG);
-      var closed = CompletableFuture.runAsync(consumer::close);
+      var closed = inThread(consumer::close);
       assertEquals(1, storeCommit());
       closed.join();
     }
@@ -178,14 +183,14 @@ class ConsumerTest {
     try (var consumer = member().set("max.poll.records", 1).build()) {
       admitWithTwoRecords();
       consumer.poll(LONG);
-      var first = CompletableFuture.runAsync(consumer::commit);
+      var first = inThread(consumer::commit);
       assertEquals(1, storeCommit());
       first.join();
       consumer.poll(LONG);
-      CompletableFuture.runAsync(consumer::commit);
+      inThread(consumer::commit);
       var higher = next(SessionRequest::hasCommit);
       consumer.seek(ScriptedBroker.PARTITION, 1);
-      var closed = CompletableFuture.runAsync(consumer::close);
+      var closed = inThread(consumer::close);
       while (!consumer.assignment().isEmpty()) {
         Thread.sleep(1);
       }
@@ -215,7 +220,7 @@ class ConsumerTest {
     try (var consumer = member().set("enable.auto.commit", false).build()) {
       admitWithTwoRecords();
       consumer.poll(LONG);
-      var commit = CompletableFuture.runAsync(consumer::commit);
+      var commit = inThread(consumer::commit);
       next(SessionRequest::hasCommit).deny("group", "billing");
       var failure = assertThrows(CompletionException.class, commit::join).getCause();
       assertEquals(Optional.of("billing"), ((MillstreamException) failure).resource());
@@ -229,7 +234,7 @@ class ConsumerTest {
       assertEquals(List.of(), consumer.poll(Duration.ZERO));
       assertEquals(Set.of(ScriptedBroker.PARTITION), consumer.assignment());
       admit(HOUR_MS);
-      commit = CompletableFuture.runAsync(consumer::commit);
+      commit = inThread(consumer::commit);
       assertEquals(2, storeCommit());
       commit.join();
     }
