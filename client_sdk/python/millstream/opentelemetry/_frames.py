@@ -3,9 +3,11 @@
 A place names its frame by id. A reference would keep the frame's variables alive after its return.
 """
 
+import ast
 import dis
+import linecache
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from traceback import walk_tb
 from types import CodeType, FrameType
 from typing import NamedTuple
@@ -59,36 +61,31 @@ class Place(NamedTuple):
 
     def _is_followed_by(self, offset: int) -> bool:
         """True if an instruction is in the innermost loop around this place, or without a loop,
-        comes after it. Lines are compared, because the compiler moves `except` blocks."""
-        instructions = list(dis.get_instructions(self.code))
-        lines = {one.offset: one.positions and one.positions.lineno for one in instructions}
-        loops = [
-            range(one.argval, one.offset + 1)
-            for one in instructions
-            if "JUMP_BACKWARD" in one.opname and one.argval <= self.offset <= one.offset
-            # An `await` jumps back too.
-            if one.opname != "JUMP_BACKWARD_NO_INTERRUPT"
-        ]
-        if not loops:
-            return offset > self.offset
-        start = max(loop.start for loop in loops)
-        stop = max(loop.stop for loop in loops if loop.start == start)
-        body = _without_exits(one for one in instructions if start <= one.offset < stop)
-        inside = [line for one in body if (line := lines[one.offset])]
-        line = lines[max(at for at in lines if at <= offset)]
-        return line is not None and min(inside) <= line <= max(inside)
+        comes after it. The bytecode does not show where a loop ends, so this reads the source."""
+        own, other = _line_at(self.code, self.offset), _line_at(self.code, offset)
+        loops = _loops_around(self.code, own, is_iterating=self.instruction == "FOR_ITER")
+        innermost = min(loops, key=len, default=None)
+        return offset > self.offset if innermost is None else other in innermost
 
 
-def _without_exits(body: Iterable[dis.Instruction]) -> Iterator[dis.Instruction]:
-    """Leave out the code after a loop, which Python 3.12 and later copy to a `break` if it is
-    short. Only the width of its no-op identifies such a `break`."""
-    is_after_break = False
-    for one in body:
-        is_after_break = is_after_break and not one.is_jump_target
-        if not is_after_break:
-            yield one
-        if one.opname == "NOP" and (at := one.positions) and at.lineno == at.end_lineno:
-            is_after_break |= (at.end_col_offset or 0) - (at.col_offset or 0) == len("break")
+def _line_at(code: CodeType, offset: int) -> int:
+    lines = (line for start, stop, line in code.co_lines() if start <= offset < stop)
+    return next(lines, None) or 0
+
+
+def _loops_around(code: CodeType, line: int, *, is_iterating: bool) -> Iterator[range]:
+    """Yield the lines of each loop that repeats a call in a line. A call that only creates the
+    iterable of a ``for`` loop is not repeated by it."""
+    try:
+        tree = ast.parse("".join(linecache.getlines(code.co_filename)))
+    except SyntaxError:  # The file has changed since it was loaded.
+        return
+    for node in ast.walk(tree):
+        if isinstance(node, ast.While | ast.For | ast.AsyncFor):
+            lines = range(node.lineno, (node.body[-1].end_lineno or 0) + 1)
+            creates = isinstance(node, ast.For) and line < node.body[0].lineno and not is_iterating
+            if line in lines and node.lineno >= code.co_firstlineno and not creates:
+                yield lines
 
 
 def _is_own(frame: FrameType) -> bool:
@@ -113,7 +110,7 @@ def looping_frame() -> FrameType | None:
     A generator that is closed at a `yield` has only passed the records on.
     """
     frame = calling_frame()
-    while frame is not None and Place.of(frame).instruction == "YIELD_VALUE":
+    while frame is not None and Place.of(frame).instruction in ("YIELD_VALUE", "RESUME"):
         frame = frame.f_back
     return (
         None if frame is None or Place.of(frame).instruction.startswith(_REGULAR_EXITS) else frame
