@@ -29,16 +29,22 @@ with contextlib.suppress(ImportError):
 def _keep_running_loop_per_greenlet() -> None:
     """Let several loops run in the greenlets of one OS thread.
 
-    asyncio stores the running loop per OS thread, and rejects a second one. A program could then
-    use only one blocking client at a time. This saves and restores the loop at each switch.
+    asyncio stores the running loop and its current task per OS thread, and rejects a second one. A
+    program could then use only one blocking client at a time. This saves and restores both at each
+    switch.
     """
     greenlet = sys.modules["greenlet"]
     earlier_trace = greenlet.gettrace()
+    swap_current_task = vars(asyncio.tasks)["_swap_current_task"]
 
     def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
         origin, target = greenlets
-        origin.millstream_running_loop = asyncio._get_running_loop()
-        asyncio._set_running_loop(getattr(target, "millstream_running_loop", None))
+        left = asyncio._get_running_loop()
+        origin.millstream_running = left, left and swap_current_task(left, None)
+        loop, task = getattr(target, "millstream_running", (None, None))
+        asyncio._set_running_loop(loop)
+        if task is not None:
+            swap_current_task(loop, task)
         if earlier_trace is not None:
             earlier_trace(event, greenlets)
 

@@ -36,7 +36,7 @@ _QUICK = [
     "import_sdk create use patch",
     "import_sdk patch create use fork",
 ]
-# Under Python 3.13, gevent 26.9 prints this at a fork if any thread started before its patch. It
+# gevent 26.9 prints this at a fork if any thread started before its patch. It
 # does so in programs without the SDK too.
 _GEVENT_DEFECT = re.compile(
     r"Exception ignored in: <bound method _ForkHooks\.after_fork_in_child .*\n"
@@ -65,3 +65,26 @@ def test_clients_work_and_let_other_greenlets_run(address, order):
         while expected[-1] not in messages:
             messages.append(json.loads(lines.poll(20).value)["message"])
     assert [message for message in messages if message != "booting"] == expected
+
+
+_TWO_LOOPS = """
+from gevent import monkey
+monkey.patch_all()
+import asyncio, gevent
+from millstream.transport.event_loop import new_event_loop
+
+async def yield_within_a_step():
+    task = asyncio.current_task()
+    gevent.sleep(0.01)
+    assert asyncio.current_task() is task
+
+loops = [new_event_loop(), new_event_loop()]
+runs = [gevent.spawn(loop.run_until_complete, yield_within_a_step()) for loop in loops]
+assert len(gevent.joinall(runs, timeout=20, raise_error=True)) == 2
+"""
+
+
+def test_a_task_runs_while_the_task_of_another_greenlets_loop_waits_through_gevent():
+    command = [sys.executable, "-c", _TWO_LOOPS]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50)
+    assert (done.returncode, done.stderr) == (0, "")
