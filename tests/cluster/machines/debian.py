@@ -17,12 +17,12 @@ ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
 _CHANGED_FOLDERS = ("/etc", "/mnt", "/opt", "/usr/local", "/var/lib")
 _PYTHON = shlex.quote(sys.executable)
 # A service cannot use home folders and /tmp, where the tests' own files may be.
-_MOUNTS = {"/opt/python": sys.base_prefix, "/opt/source": str(ROOT)}
+_MOUNTS = {"/opt/python-of-tests": sys.base_prefix, "/opt/source": str(ROOT)}
 # Creates the environment that pipx would, with the packages of the tests' own environment.
 _PIPX = f"""
 set -e
 venv="$PIPX_HOME/venvs/millstream"
-/opt/python/bin/python{sysconfig.get_python_version()} -m venv --without-pip "$venv"
+/opt/python-of-tests/bin/python{sysconfig.get_python_version()} -m venv --without-pip "$venv"
 packages=$("$venv/bin/python" -c 'import site; print(site.getsitepackages()[0])')
 echo /opt/source/services > "$packages/tests.pth"
 echo 'import site; site.addsitedir("{sysconfig.get_path("purelib")}")' >> "$packages/tests.pth"

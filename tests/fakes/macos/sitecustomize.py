@@ -49,6 +49,7 @@ def _remove_names():
     fcntl.F_GETPATH, fcntl.F_FULLFSYNC = _F_GETPATH, _F_FULLFSYNC
     socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
     selectors.DefaultSelector = selectors.PollSelector
+    os.process_cpu_count = os.cpu_count
     for module, pattern in _LINUX_ONLY.items():
         for name in filter(re.compile(pattern).fullmatch, dir(module)):
             delattr(module, name)
