@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any
 
+from millstream.transport.shielding import shield
 from millstream_metadata.image import NodeState
 from millstream_protocol.errors import Reason, ServiceError
 
@@ -61,4 +62,4 @@ class SharedResult[T]:
         loop = asyncio.get_running_loop()
         if self._task is None or (self._task.done() and loop.time() - self._started_s >= _SHARED_S):
             self._task, self._started_s = loop.create_task(self._collect()), loop.time()
-        return await asyncio.shield(self._task)
+        return await shield(self._task)

@@ -12,6 +12,7 @@ from mcp.server.stdio import stdio_server
 
 from millstream import MillstreamError, QuerySyntaxError, UnknownTopicError, __version__
 from millstream._client.options import ClientOptions
+from millstream.transport.shielding import shield
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
@@ -54,7 +55,7 @@ async def serve(invocation: Invocation, deadline_ms: int) -> None:
             run_tool(invocation, deadline_ms, call.name, call.arguments or {})
         )
         try:
-            report = await asyncio.shield(task)
+            report = await shield(task)
         finally:
             task.cancel()
         text = text_of(report, secrets.token_hex(_TAG_SUFFIX_BYTES))

@@ -15,6 +15,7 @@ from typing import Any
 
 import structlog
 
+from millstream.transport.shielding import shield
 from millstream_metadata.decisions.nodes import (
     decide_heartbeat,
     decide_listeners,
@@ -332,7 +333,7 @@ class NodeLiveness:
             self._gathered.add_done_callback(self._tasks.discard)
             # Retrieves the exception in case all waiting calls are gone when the round fails.
             self._gathered.add_done_callback(lambda task: task.cancelled() or task.exception())
-        return await asyncio.shield(self._gathered)
+        return await shield(self._gathered)
 
     async def _gathered_barrier(self) -> int:
         await asyncio.sleep(self._config.heartbeat_gather_ms / 1000)

@@ -18,6 +18,7 @@ from millstream._handlers.retries import check_count
 from millstream._queue.base import BaseQueueConsumer
 from millstream._queue.job import Job
 from millstream._queue.task_workers import TaskWorkers
+from millstream.transport.shielding import shield
 
 
 class _ApplicationLoop:
@@ -118,7 +119,7 @@ class AsyncQueueConsumer(BaseQueueConsumer[V]):
             self._closing = loop.create_task(self._close(milliseconds(timeout)))
         if (closing := self._closing) and not closing.done() and closing.get_loop() is loop:
             # Closing cancels the handlers, and the caller may be one of them.
-            await asyncio.shield(closing)
+            await shield(closing)
 
     async def _close(self, timeout_ms: int | None) -> None:
         try:

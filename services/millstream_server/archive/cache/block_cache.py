@@ -20,6 +20,7 @@ from typing import Protocol, Self
 
 from msgspec import Struct
 
+from millstream.transport.shielding import shield
 from millstream_server.archive.cache.folder import CacheFolder
 from millstream_server.archive.cache.requests import Bounds, coalesced, requests_for
 from millstream_server.storage.sealed.cached import (
@@ -146,7 +147,7 @@ class BlockCache:
     async def wait_for(self, entry: _CacheEntry) -> None:
         """Wait for the download of a pinned entry, and raise its error."""
         if entry in self._downloads:
-            await asyncio.shield(self._downloads[entry])
+            await shield(self._downloads[entry])
         if entry.error is not None:
             raise entry.error
 

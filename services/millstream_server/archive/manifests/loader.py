@@ -10,6 +10,7 @@ from typing import Any, cast
 
 from msgspec import Struct
 
+from millstream.transport.shielding import shield
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.changes import (
     ManifestChange,
@@ -141,7 +142,7 @@ class ManifestLoader:
             self._downloads[key] = download
         download.waiter_count += 1
         try:
-            return cast(Decoded, await asyncio.shield(download.task))
+            return cast(Decoded, await shield(download.task))
         finally:
             download.waiter_count -= 1
             if not download.waiter_count or download.task.done():

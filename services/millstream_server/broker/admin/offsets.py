@@ -4,6 +4,7 @@ import asyncio
 from functools import partial
 from typing import Any
 
+from millstream.transport.shielding import shield
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -194,7 +195,7 @@ class Offsets:
         epoch = replica.state.leader_epoch
         if before > replica.log.start_offset:
             # Followers must receive the new offset even if the request is cancelled.
-            await asyncio.shield(self._delete_before(replica, before))
+            await shield(self._delete_before(replica, before))
         start = replica.log.start_offset
         await until_deleted(self._context, replica, before, epoch)
         return start

@@ -11,6 +11,7 @@ from functools import partial
 
 from msgspec import Struct
 
+from millstream.transport.shielding import shield
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.features.sealing import SealedJobs
 from millstream_server.broker.replicas.context import BrokerContext
@@ -88,7 +89,7 @@ class SpanFiller:
 
         while True:
             task = self._start(log, fill)
-            if not fill.is_ahead and (filled := await asyncio.shield(task)) is not None:
+            if not fill.is_ahead and (filled := await shield(task)) is not None:
                 while sum(span.memory_bytes for span in held) > CACHE_BYTES // 2:
                     held.popleft()
                 held.append(filled)

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import count
 
+from millstream.transport.shielding import shield
 from millstream.v1 import queue_service_pb2 as pb
 from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
 from millstream_metadata.image import TopicState
@@ -188,7 +189,7 @@ class ShareConsumers:
             return failures | await self._store(session, acknowledgements)
         acknowledgements.release_rest(worker_lost=False)
         # Some clients close the connection without waiting for the response.
-        return failures | await asyncio.shield(self._store_anyway(session, acknowledgements))
+        return failures | await shield(self._store_anyway(session, acknowledgements))
 
     def _store_anyway(
         self, session: ShareSession, acknowledgements: Acknowledgements

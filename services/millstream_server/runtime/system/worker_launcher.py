@@ -17,6 +17,7 @@ from pathlib import Path
 
 import structlog
 
+from millstream.transport.shielding import shield
 from millstream_server.runtime.system import worker_parent
 from millstream_server.runtime.system.platform import (
     CAN_FORK,
@@ -133,7 +134,7 @@ class _Parent:
             self._loop.remove_reader(self._socket.fileno())
             self._socket.close()
             self._reset_idle_timer()
-        return asyncio.shield(self._exit)
+        return shield(self._exit)
 
     async def _stop_worker(self, lease: socket.socket) -> int:
         try:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import structlog
 
+from millstream.transport.shielding import shield
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.system.fair_queue import FairQueue
 from millstream_server.runtime.system.worker_launcher import WorkerLauncher
@@ -80,7 +81,7 @@ class _Worker:
             self._socket.close()
             self._exit = asyncio.ensure_future(self._stop())
         try:
-            return await asyncio.shield(self._exit)
+            return await shield(self._exit)
         except asyncio.CancelledError:
             await self._exit  # The parent must reap the worker before the pool stops the parent.
             raise

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 from millstream.transport.header_fields import Fields
+from millstream.transport.shielding import shield
 from millstream_server.runtime.network.addresses import is_loopback
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.transport.exchange import HttpExchange, HttpRequest
@@ -64,7 +65,7 @@ class Console:
         if self._loading is None:
             self._loading = asyncio.get_running_loop().run_in_executor(None, self._read)
         # A client that disconnects must not cancel the loading for the others.
-        files = await asyncio.shield(self._loading)
+        files = await shield(self._loading)
         if isinstance(files, OSError):
             self._loading = None  # the error may be temporary, such as too many open files
         return files

@@ -5,6 +5,7 @@ import hmac
 import secrets
 from concurrent.futures import ThreadPoolExecutor
 
+from millstream.transport.shielding import shield
 from millstream_metadata.security_state import ScramCredential
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.security.authentication import scram
@@ -46,7 +47,7 @@ class Passwords:
                 self._pool, scram.matches, mechanism, stored, password
             )
             self._pending[key].add_done_callback(lambda _: self._finish(key))
-        return await asyncio.shield(self._pending[key])
+        return await shield(self._pending[key])
 
     def _finish(self, key: bytes) -> None:
         cache = self._correct if self._pending.pop(key).result() else self._wrong

@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from millstream.record import CODEC_NUMBERS, build_batch, compress, encode_records
+from millstream.transport.shielding import shield
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2, record_pb2
 from millstream_protocol.errors import ServiceError
@@ -322,7 +323,7 @@ async def test_a_publish_waits_for_the_leader_that_is_being_elected(
     request = pb.PublishRequest(topic="logs", records=[pb.PublishRecord(value=b"v")])
     publishing = asyncio.ensure_future(broker.stub.Publish(request))
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(asyncio.shield(publishing), 0.1)
+        await asyncio.wait_for(shield(publishing), 0.1)
     metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)
     response = await asyncio.wait_for(publishing, 10)
     assert response.records[0].offset == 0
@@ -366,7 +367,7 @@ async def test_a_subscription_waits_for_the_leader_that_is_being_elected(
     metadata.change_partition("logs", 1, leader_id=None, leader_epoch=2)
     reading = asyncio.ensure_future(subscribe(pair[0], start=EARLIEST, stop=LATEST))
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(asyncio.shield(reading), 0.1)
+        await asyncio.wait_for(shield(reading), 0.1)
     metadata.change_partition("logs", 1, leader_id=2, leader_epoch=3)
     assert [record.value for record in await asyncio.wait_for(reading, 10)] == [b"v"]
 

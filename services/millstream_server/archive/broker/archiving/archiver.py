@@ -6,6 +6,7 @@ hangs. A partition has a task of its own only while it has work. Appends know no
 
 import asyncio
 
+from millstream.transport.shielding import shield
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.broker.archiving.partition import PartitionArchiver
 from millstream_server.archive.broker.archiving.segment_eraser import abandoned_segments
@@ -105,7 +106,7 @@ class Archiver:
         task = asyncio.create_task(erasing, name="broker-erases-from-archive")
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
-        return await asyncio.shield(task)
+        return await shield(task)
 
     async def abandoned_objects(self, key: LogKey) -> list[str]:
         """Return the URLs of a led partition's segments that nothing refers to. An erasure cannot

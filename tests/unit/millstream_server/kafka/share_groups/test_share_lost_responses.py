@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from millstream.transport.shielding import shield
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.config import ClusterConfig
@@ -32,7 +33,7 @@ class Broker:
 
     async def receive(self, request, address):
         # The coordinator does not notice in time that the call was cancelled.
-        response = await asyncio.shield(self.queues.calls.receive(request, address))
+        response = await shield(self.queues.calls.receive(request, address))
         if self.loses_responses:
             raise ServiceError(Reason.UNAVAILABLE, "the response was lost")
         return response
