@@ -15,7 +15,6 @@ from tests.cluster.kubelet.image import read_image
 from tests.virtual_machine.root_folder import RootFolder, run
 
 PAUSE_IMAGE = "pause:test"
-_BASE_IMAGE = "python:3.14-slim-trixie"
 # The instructions that change no files.
 _DESCRIPTIONS = ("ENV", "USER", "VOLUME", "EXPOSE", "ENTRYPOINT", "CMD")
 
@@ -43,7 +42,7 @@ class ImageArchive:
             instruction, _, rest = line.partition(" ")
             if instruction == "FROM":
                 base, _, name = rest.partition(" AS ")
-                assert base == _BASE_IMAGE
+                assert base.startswith("python:3."), f"cannot replace {base}"
                 root = stages[name] = self._base.copy(self._folder / f"stage-{name}")
                 unchanged = _change_times(root)
                 folder = "/"

@@ -19,7 +19,7 @@ from tests.virtual_machine.root_folder import RootFolder, clone
 from tests.waiting import wait_until
 
 CLONE = "/srv/millstream"
-PYTHON = "/opt/pipx/venvs/millstream/bin/python"
+PYTHON = "/opt/millstream/bin/python"
 SECURITY = "/etc/millstream/security"
 LOG_FILE = "/var/log/nginx/shop.log"
 *_INSTALL, _SETUP, _ALERT, _INVITE = (one.code for one in section("On the server"))
@@ -34,10 +34,10 @@ def maintenance(task: str) -> list[str]:
     return [code for code in re.findall("`(.*?)`", row) if " " in code]
 
 
-def install(root: RootFolder, commit: str, python: str = "python3.14") -> None:
-    """Install Millstream from a clone at that commit."""
+def install(root: RootFolder, commit: str, script: str = "") -> None:
+    """Install Millstream from a clone at that commit, by default with the page's commands."""
     clone(commit, root / CLONE)
-    root.run("".join(_INSTALL).replace("python3.14", python), CLONE)
+    root.run(f"apt-get update; apt-get install -y git\n{script or ''.join(_INSTALL)}", CLONE)
     root.write("/etc/hosts", f"127.0.0.1 localhost guest\n{ADDRESS} {HOST}\n")
     (root / LOG_FILE).parent.mkdir()
 

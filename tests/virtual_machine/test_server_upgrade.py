@@ -10,8 +10,13 @@ from tests.virtual_machine.server import install, maintenance, running_server
 
 NEW_CLONE = "/srv/new"
 WHEELS = "/srv/wheels"
-# The step of docs/operating/upgrading.md for an installation under an older Python.
-UNINSTALL = "PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx uninstall millstream"
+PIPX_VENV = "/opt/pipx/venvs/millstream"
+# The commands of the last release's page, which used Debian's Python. The link is for the writer.
+OLD_INSTALL = f"""
+apt-get install -y pipx
+PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install '.[server,cli]'
+ln -s {PIPX_VENV} /opt/millstream
+"""
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 
 
@@ -19,7 +24,7 @@ def test_an_upgrade_keeps_the_records_the_logins_and_the_backup(
     bootable_debian: RootFolder, tmp_path: Path
 ) -> None:
     root = bootable_debian.copy(tmp_path / "root")
-    install(root, LAST_RELEASE, "/usr/bin/python3")
+    install(root, LAST_RELEASE, OLD_INSTALL)
     clone("HEAD", root / NEW_CLONE)
     # The guest has no package index.
     needed = f"'.[server,cli]' pip setuptools wheel '{PROJECT['build-system']['requires'][0]}'"
@@ -30,7 +35,9 @@ def test_an_upgrade_keeps_the_records_the_logins_and_the_backup(
         assert version not in server.run("millstream cluster describe")
         with server.writing("upgrade") as acknowledged:
             offline = f"export PIP_NO_INDEX=1 PIP_FIND_LINKS={WHEELS}"
-            server.run("\n".join([f"cd {NEW_CLONE}", offline, UNINSTALL, *maintenance("upgrade")]))
+            steps = [f"python3.14 -m venv --clear {PIPX_VENV}", *maintenance("upgrade")]
+            script = "\n".join([f"cd {NEW_CLONE}", offline, *steps])
+            server.run(script.replace("/opt/millstream", PIPX_VENV))
         server.wait_until_healthy()
 
         assert version in server.run("millstream cluster describe")

@@ -1,7 +1,7 @@
 """Lets a story install software as root on its machines, without changing the real machine.
 
 Each machine sees the system's folders through overlays, which store all changes in its own folder.
-``apt-get``, ``pipx`` and ``systemctl`` are stand-ins: a story has no registry and no systemd.
+``python3.14``, ``pip`` and ``systemctl`` are stand-ins: a story has no registry and no systemd.
 """
 
 import shlex
@@ -18,10 +18,10 @@ _CHANGED_FOLDERS = ("/etc", "/mnt", "/opt", "/usr/local", "/var/lib")
 _PYTHON = shlex.quote(sys.executable)
 # A service cannot use home folders and /tmp, where the tests' own files may be.
 _MOUNTS = {"/opt/python-of-tests": sys.base_prefix, "/opt/source": str(ROOT)}
-# Creates the environment that pipx would, with the packages of the tests' own environment.
-_PIPX = f"""
+# `python3.14 -m venv FOLDER` creates an environment that already has the packages of the tests.
+_VENV = f"""
 set -e
-venv="$PIPX_HOME/venvs/millstream"
+venv="$3"
 /opt/python-of-tests/bin/python{sysconfig.get_python_version()} -m venv --without-pip "$venv"
 packages=$("$venv/bin/python" -c 'import site; print(site.getsitepackages()[0])')
 echo /opt/source/services > "$packages/tests.pth"
@@ -29,11 +29,10 @@ echo 'import site; site.addsitedir("{sysconfig.get_path("purelib")}")' >> "$pack
 echo "#!$venv/bin/python" > "$venv/bin/millstream"
 echo 'import millstream_server.cli.__main__' >> "$venv/bin/millstream"
 chmod +x "$venv/bin/millstream"
-ln -sf "$venv/bin/millstream" "$PIPX_BIN_DIR"
+ln -sf /bin/true "$venv/bin/pip"
 """
 _STAND_INS = {
-    "apt-get": "true",
-    "pipx": _PIPX,
+    "python3.14": _VENV,
     "systemctl": f'cd {shlex.quote(str(ROOT))}; exec {_PYTHON} -m {__package__}.systemctl "$@"',
 }
 

@@ -39,7 +39,7 @@ _QUICK = [
 # gevent 26.9 prints this at a fork if any thread started before its patch. It
 # does so in programs without the SDK too.
 _GEVENT_DEFECT = re.compile(
-    r"Exception ignored in: <bound method _ForkHooks\.after_fork_in_child .*\n"
+    r"Exception ignored in atfork callback <bound method _ForkHooks\.after_fork_in_child .*\n"
     r"Traceback .*\n(  .*\n)+"
     r"TypeError: _ThreadHandle\._set_done\(\) takes no keyword arguments\n"
 )
