@@ -161,8 +161,9 @@ class Story:
         self.run(SERVER, "systemctl restart millstream-backup")  # as the timer does
         self.run(SERVER, f"millstream backup verify /mnt/backup && cp -a /mnt/backup {self.folder}")
         self.run(SPARE, f"cp -r {self.folder}/backup /mnt")
-        _, _, install, setup, *_ = section("On the server")
-        self.run(SPARE, install.code)
+        *install, setup, _, _ = section("On the server")
+        for command in install:
+            self.run(SPARE, command.code)
         self.run(SERVER, f"cp -r {SETTINGS} {self.folder}/saved")
         put_back = f"cp -rT {self.folder}/saved {SETTINGS}"
         refused = self.run(SPARE, f"{put_back} && ! {setup.code}")
