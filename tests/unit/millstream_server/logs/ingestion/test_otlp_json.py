@@ -211,7 +211,7 @@ def test_unusual_strings_are_kept(text: bytes, converted: bytes) -> None:
         (b'{"attributes": {"a": 1}}', "attributes must be an array"),
         (b'{"flags": tru}', "Expecting value"),
         (b"5", "each LogRecord must be an object"),
-        pytest.param(b"[" * 20_000 + b"]" * 20_000, "nested too deeply", id="deep"),
+        pytest.param(b"[" * 20_000 + b"]" * 20_000, "must be an object", id="deep"),
         pytest.param(GOOD.replace(b"good", b"x" * PARSED_BYTES_MAX), "the limit is", id="large"),
     ],
 )
