@@ -17,9 +17,9 @@ up to 2 s, because their retries would slow it down.
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from errno import ENOENT
 from functools import partial
 from random import Random
 from threading import Lock
@@ -362,7 +362,7 @@ class LogDirectory:
             if self._files.exists(f"{self.path}/{name}"):
                 return self._adopt(key, config, self._recover_existing(name, config))
             if not self._files.exists(self.path):  # Creating the log's folder would recreate it.
-                raise FileNotFoundError(ENOENT, "the log directory is missing", self.path)
+                raise FileNotFoundError(errno.ENOENT, "the log directory is missing", self.path)
             return self._create_empty_log(key, config)
         except OSError as error:
             incomplete = self.logs.pop(key, None)

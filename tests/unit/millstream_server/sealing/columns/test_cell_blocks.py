@@ -226,6 +226,7 @@ def test_cells_follow_a_changed_table_of_formats(seed, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", [SealedLog, ArchivedLog])
+@pytest.mark.usefixtures("golden_unicode")
 async def test_a_file_of_version_0_6_gives_the_results_of_a_new_one(kind, tmp_path):
     """Release 0.6.0 has sealed the lines of ``test_durations.py``, and misread many of them."""
     disk, source = golden(GOLDEN.with_name("durations-0.6"), 78)

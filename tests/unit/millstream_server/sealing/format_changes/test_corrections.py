@@ -69,6 +69,7 @@ async def test_an_archived_file_gives_the_results_of_unsealed_lines(version, tmp
 
 
 @pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.usefixtures("golden_unicode")
 def test_cells_streams_and_nanoseconds_are_current_before_and_after_a_rewrite(version):
     disk = Disk(group_bytes=GROUP_BYTES)
     source = golden(disk, f"parser-{version}", len(VALUES))

@@ -100,11 +100,8 @@ async def results_of(log):
 
 
 @both_versions
-def test_a_file_keeps_its_columns_except_for_the_cells_that_later_steps_change(
-    version, monkeypatch
-):
-    if version == 1:  # Otherwise, the golden index would be outdated for its version of Unicode.
-        monkeypatch.setattr("millstream_server.sealing.index.reader.unidata_version", "14.0.0")
+@pytest.mark.usefixtures("golden_unicode")
+def test_a_file_keeps_its_columns_except_for_the_cells_that_later_steps_change(version):
     disk = Disk(group_bytes=GROUP_BYTES)
     source = sealed_by(version, disk)
     levels_before = irregular_rows(disk, source, "level")
