@@ -301,7 +301,7 @@ def tail(address, monkeypatch, capsysbinary):
         raise KeyboardInterrupt
 
     def run(*arguments):
-        assert main(["tail", *arguments, "--since", "2h", "-n", "10", "-b", address]) == 130
+        assert main(["tail", *arguments, "--since", "1d", "-n", "10", "-b", address]) == 130
         return capsysbinary.readouterr().out.decode()
 
     monkeypatch.setattr(following, "_note_waiting", interrupt)
