@@ -140,7 +140,6 @@ class Connection(asyncio.BufferedProtocol):
         self._settings_seen = False
         self._flushing = False
         self._bulk_bytes = _BULK_BYTES
-        self._buffered_bytes_max = _BUFFERED_BYTES_MAX
         self._floods = Floods(self.loop.time())
         self._received_s = self.loop.time()
         self._keepalive: asyncio.TimerHandle | None = None
@@ -209,7 +208,6 @@ class Connection(asyncio.BufferedProtocol):
     def _limit_writes(self, bulk_bytes: int, buffered_bytes_max: int) -> None:
         """Set the size of one write, and how much the transport may buffer before writes pause."""
         self._bulk_bytes = bulk_bytes
-        self._buffered_bytes_max = buffered_bytes_max
         if self.transport is not None and not self.transport.is_closing():
             self.transport.set_write_buffer_limits(buffered_bytes_max, buffered_bytes_max // 4)
 
