@@ -83,8 +83,7 @@ class BackgroundThread:
         finally:
             self._target = None
             if not self.is_greenlet and gevent_has_patched():
-                # A callback that uses gevent creates a hub for its thread, with file descriptors.
-                sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
+                _destroy_hub_of_this_thread()
             self.has_finished = True
             self._finished.put(None)
 
@@ -95,6 +94,17 @@ class BackgroundThread:
             # The patch has changed this thread's id, so ``threading`` would print a KeyError if the
             # thread returned.
             SimpleQueue[None]().get()
+
+
+def _destroy_hub_of_this_thread() -> None:
+    """Close the hub's file descriptors, if a callback has used gevent in this OS thread.
+
+    gevent's public ``get_hub`` would create a missing hub. That imports modules, and recurses
+    without end if another thread is importing one of them.
+    """
+    hub = sys.modules["gevent._hub_local"].get_hub_if_exists()
+    if hub is not None:
+        hub.destroy(destroy_loop=True)
 
 
 def _is_patched() -> bool:

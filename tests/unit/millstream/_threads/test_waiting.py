@@ -87,3 +87,28 @@ def test_an_os_thread_resolves_names_without_switching_greenlets():
     command = [sys.executable, "-W", "ignore", "-c", _LOOKUPS]
     done = subprocess.run(command, capture_output=True, text=True, timeout=50)
     assert (done.stderr, done.stdout) == ("", "True\nTrue\n[]\n")
+
+
+_HUBS = """
+from gevent import monkey
+monkey.patch_all()
+import gevent, gevent.hub
+from millstream._threads import BackgroundThread
+hubs, create = [], gevent.hub.Hub.__init__
+BackgroundThread.would_be_greenlet = staticmethod(lambda: False)
+gevent.get_hub()
+gevent.hub.Hub.__init__ = lambda hub: (hubs.append(hub), create(hub))[1]
+
+for target in (int, gevent.sleep):
+    thread = BackgroundThread(target, "work")
+    thread.start()
+    thread.join(30)
+    print([hub.loop for hub in hubs])
+"""
+
+
+def test_an_os_thread_destroys_the_hub_that_it_used_and_creates_no_other():
+    """Two threads that create gevent's first hubs at the same time fail with RecursionError."""
+    command = [sys.executable, "-c", _HUBS]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50)
+    assert (done.stderr, done.stdout) == ("", "[]\n[None]\n")
