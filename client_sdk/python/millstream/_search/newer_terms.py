@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 
-_QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+')""")
+_QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
 _EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
 _OPERATOR = r"(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()"
 _DERIVED_TERM = re.compile(rf"(?<![^\s(])@(?:route|bytes){_OPERATOR}")

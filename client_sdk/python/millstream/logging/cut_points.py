@@ -33,7 +33,7 @@ _QUOTED = r"""(?P<quote>\\{0,7}+["']).*?(?:(?<!\\)(?P=quote)|\Z)"""
 # A short value without quotes may have punctuation. In a longer run, it separates further values.
 _BARE = r"""[^\s"]{0,128}+(?![^\s"])|."""
 # An object or an array, which may have two more levels.
-_BRACKETS = r"[{\[](?>[^{}\[\]]++|%s)*+(?:[}\]]|\Z)"
+_BRACKETS = r"[{\[](?:[^{}\[\]]++|%s)*+(?:[}\]]|\Z)"
 _BRACKETED = _BRACKETS % (_BRACKETS % (_BRACKETS % "(?!)"))
 # Each match begins with the character before the first position that it protects. It consumes only
 # that character, because values may be nested, and because a quote may only seem to begin a value.
@@ -42,7 +42,7 @@ _PROTECTED = re.compile(
         (?<=\d\s)(?=(?P<digits>\d))
         | (?<=\s)(?=(?P<sign>[:=]))
         | (?<=:)(?=(?P<url>//[^\s/@]*+@))
-        | (?<=-)(?=(?P<pem>----BEGIN(?>[^-]++|-(?!----(?:BEGIN|END)))*+(?:-----END[^-]*+-*+|\Z)))
+        | (?<=-)(?=(?P<pem>----BEGIN(?:[^-]++|-(?!----(?:BEGIN|END)))*+(?:-----END[^-]*+-*+|\Z)))
         | (?:(?<=[:=])|{_AFTER_INTRODUCER})(?=(?P<value>>?\s*+(?:{_QUOTED}|{_BRACKETED}|{_BARE})))
     )""",
     re.ASCII | re.DOTALL | re.IGNORECASE | re.VERBOSE,
