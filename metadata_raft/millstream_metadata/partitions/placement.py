@@ -18,7 +18,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 # Topic and number of a partition.
-Place = tuple[str, int]
+PartitionName = tuple[str, int]
 
 
 class BrokerLoad(Struct, frozen=True):
@@ -190,13 +190,13 @@ def keep_replicas(
 
 
 def raise_replication(
-    partitions: Mapping[Place, Sequence[int]],
+    partitions: Mapping[PartitionName, Sequence[int]],
     factor: int,
     racks: Mapping[int, str],
     *,
     destinations: Collection[int],
     down: Collection[int],
-) -> dict[Place, tuple[int, ...]]:
+) -> dict[PartitionName, tuple[int, ...]]:
     """Return new replica lists for the partitions that have fewer than ``factor`` replicas.
 
     Each partition keeps its replicas, and gets more on the brokers in ``destinations``. The
@@ -278,8 +278,8 @@ def _leased(lease: ShardLease, owner: int | None) -> ShardLease:
 
 
 def even_out(
-    partitions: Mapping[Place, Sequence[int]], racks: Mapping[int, str]
-) -> dict[Place, tuple[int, ...]]:
+    partitions: Mapping[PartitionName, Sequence[int]], racks: Mapping[int, str]
+) -> dict[PartitionName, tuple[int, ...]]:
     """Return new replica lists for the partitions that have to move to balance the brokers.
     Afterwards, every partition is spread over racks as well as possible. As far as that allows, the
     brokers' replica counts differ by at most one, and the leaders are spread evenly.
@@ -290,14 +290,14 @@ def even_out(
     placed = {
         place: list(ids) for place, ids in sorted(partitions.items()) if set(ids) <= racks.keys()
     }
-    held: dict[int, dict[Place, None]] = {node_id: {} for node_id in sorted(racks)}
+    held: dict[int, dict[PartitionName, None]] = {node_id: {} for node_id in sorted(racks)}
     leads = Counter(dict.fromkeys(held, 0))
     for place, ids in placed.items():
         leads[ids[0]] += 1
         for replica_id in ids:
             held[replica_id][place] = None
 
-    def move(place: Place, source: int, destination: int) -> None:
+    def move(place: PartitionName, source: int, destination: int) -> None:
         index = placed[place].index(source)
         placed[place][index] = destination
         del held[source][place]
@@ -316,11 +316,11 @@ def even_out(
 
 
 def _next_move(
-    placed: Mapping[Place, Sequence[int]],
-    held: Mapping[int, Collection[Place]],
+    placed: Mapping[PartitionName, Sequence[int]],
+    held: Mapping[int, Collection[PartitionName]],
     leads: Mapping[int, int],
     racks: Mapping[int, str],
-) -> tuple[Place, int, int] | None:
+) -> tuple[PartitionName, int, int] | None:
     """The next replica to move, from a broker with many replicas to one with few: (partition,
     source, destination)."""
     by_load = sorted(held, key=lambda node_id: len(held[node_id]))
@@ -346,7 +346,7 @@ def _next_move(
     return None
 
 
-def _even_out_leads(placed: Mapping[Place, list[int]], leads: Counter[int]) -> None:
+def _even_out_leads(placed: Mapping[PartitionName, list[int]], leads: Counter[int]) -> None:
     """Make another replica the preferred leader where its broker leads fewer partitions."""
     changed = True
     while changed:

@@ -33,7 +33,7 @@ from millstream._producer.core import ProducerCore
 from millstream._producer.delays import Delays
 from millstream._producer.dispatcher import ProducerDispatcher
 from millstream._producer.inputs import Inputs
-from millstream._producer.intake import HeadersInput, Place
+from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_async
 from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
@@ -504,7 +504,7 @@ class AsyncProducer(UnsupportedProducerNames):
         headers: HeadersInput,
         partition: int | None,
         timestamp_ms: Time | None,
-    ) -> Place:
+    ) -> BatchSlot:
         transaction, typed = self._core.transaction_number, self._typed
         if isinstance(topic, Topic):
             value, key, headers = typed.encode(topic, value, key, headers)

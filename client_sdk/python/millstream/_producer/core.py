@@ -19,7 +19,7 @@ from millstream._errors import (
 )
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import DeliveryCallback
-from millstream._producer.intake import Append, HeadersInput, Place, RecordIntake
+from millstream._producer.intake import Append, BatchSlot, HeadersInput, RecordIntake
 from millstream._producer.receipt import Flushed
 from millstream._producer.sender import BatchSender
 from millstream._typed.topic import Topic
@@ -76,7 +76,7 @@ class ProducerCore:
                 on_output()
 
     def _reporting(self, append: Append) -> Append:
-        def report_and_append(*record: Any, **options: Any) -> Place | None:
+        def report_and_append(*record: Any, **options: Any) -> BatchSlot | None:
             place = append(*record, **options)
             if place is not None:
                 self.note_output()
@@ -111,7 +111,7 @@ class ProducerCore:
             partition: int | None = None,
             timestamp_ms: Time | None = None,
             on_delivery: DeliveryCallback | None = None,
-        ) -> Place | None:
+        ) -> BatchSlot | None:
             if type(topic) is not str and isinstance(topic, Topic):
                 return None  # It encodes its own values.
             return append(

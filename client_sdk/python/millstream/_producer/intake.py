@@ -44,7 +44,7 @@ from millstream.record.columns import RecordHeaders
 
 HeadersInput = Mapping[str, Any] | Iterable[tuple[str, Any]] | None
 # A batch, and the index of a record in it.
-Place = tuple[Batch, int]
+BatchSlot = tuple[Batch, int]
 
 # A draft's first grant. It is small, so that many idle partitions do not exhaust buffer.memory.
 _GRANT_BYTES = 16 * 1024
@@ -71,7 +71,7 @@ class Append(Protocol):
         partition: int | None = None,
         timestamp_ms: Time | None = None,
         on_delivery: DeliveryCallback | None = None,
-    ) -> Place | None:
+    ) -> BatchSlot | None:
         """Append a record."""
 
 
@@ -195,7 +195,7 @@ class RecordIntake:
         partition: int | None = None,
         timestamp_ms: Time | None = None,
         on_delivery: DeliveryCallback | None = None,
-    ) -> Place | None:
+    ) -> BatchSlot | None:
         """Append a record, and return its batch and its index in that batch.
 
         Returns None, and does nothing, if the topic has no queues yet or buffer.memory is
@@ -281,7 +281,7 @@ class RecordIntake:
         lane: PartitionLane,
         size: int,
         record: tuple[Any, Any, HeadersInput, int | None, Time | None, DeliveryCallback | None],
-    ) -> Place | None:
+    ) -> BatchSlot | None:
         """Append a record that has headers or a timestamp, or does not fit the granted bytes."""
         value, key, headers, partition, timestamp_ms, on_delivery = record
         overhead = RECORD_OVERHEAD_BYTES

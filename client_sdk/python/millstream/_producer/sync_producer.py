@@ -39,7 +39,7 @@ from millstream._producer.delays import Delays
 from millstream._producer.dispatcher import ProducerDispatcher
 from millstream._producer.frames import is_running
 from millstream._producer.inputs import Inputs
-from millstream._producer.intake import HeadersInput, Place
+from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_blocking
 from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import Flushed, Receipt, Receipts
@@ -533,7 +533,7 @@ class Producer(UnsupportedProducerNames):
         headers: HeadersInput,
         partition: int | None,
         timestamp_ms: Time | None,
-    ) -> Place:
+    ) -> BatchSlot:
         transaction, typed = self._core.transaction_number, self._typed
         if isinstance(topic, Topic):
             value, key, headers = typed.encode(topic, value, key, headers)
@@ -563,7 +563,7 @@ class Producer(UnsupportedProducerNames):
         headers: Any,
         partition: int | None,
         *rest: Any,
-    ) -> Place:
+    ) -> BatchSlot:
         """Append a record once its topic is known, but do not wait for buffer.memory."""
         transaction = self._core.transaction_number
         name, typed = topic_name(topic), self._typed

@@ -13,7 +13,7 @@ from millstream._errors import InvalidRequestError, UnknownResourceError
 from millstream._producer.batch import DeliveryCallback
 from millstream._producer.core import ProducerCore
 from millstream._producer.dispatcher import ProducerDispatcher
-from millstream._producer.intake import HeadersInput, Place
+from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.record_input import RecordDetails, as_headers, listed
 from millstream._typed.registrations import Registration, Registrations
 from millstream._typed.topic import Topic, TopicFor
@@ -78,7 +78,7 @@ class TypedSends:
         partition: int | None,
         timestamp_ms: Time | None,
         on_delivery: DeliveryCallback | None = None,
-    ) -> Place | None:
+    ) -> BatchSlot | None:
         """Like ``ProducerCore.append``, but also take a typed topic with the result of ``encode``.
 
         Returns None while its schema is not registered. Raises InvalidRequestError.

@@ -18,7 +18,12 @@ from opentelemetry.trace import Span
 
 from millstream._fetch.records import ConsumerRecord
 from millstream.opentelemetry import _spans
-from millstream.opentelemetry._frames import Place, calling_frame, looping_frame, with_contexts
+from millstream.opentelemetry._frames import (
+    CodePosition,
+    calling_frame,
+    looping_frame,
+    with_contexts,
+)
 from millstream.opentelemetry._processing import is_reported, start_processing
 from millstream.opentelemetry._unwinding import watch_unwinding
 
@@ -38,8 +43,8 @@ class OpenRecord:
         self._start_ns = start_ns or time.time_ns()
         self._end_ns: int | None = None
         caller = calling_frame()
-        self._received_at = None if caller is None else Place.of(caller)
-        self._left_at: Place | None = None
+        self._received_at = None if caller is None else CodePosition.of(caller)
+        self._left_at: CodePosition | None = None
         self._siblings = _open.setdefault(consumer, {})
         self._siblings[self] = None
         _watch_uncaught_exceptions()
@@ -58,7 +63,7 @@ class OpenRecord:
         if frame is None:
             self.end()
         else:
-            self._left_at, self._end_ns = Place.of(frame), time.time_ns()
+            self._left_at, self._end_ns = CodePosition.of(frame), time.time_ns()
             watch_unwinding(frame, self._unwound)
 
     def _unwound(self, error: BaseException | None, may_appear: bool) -> None:

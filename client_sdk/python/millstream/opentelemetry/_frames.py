@@ -1,6 +1,6 @@
-"""Relates an exception to a place in the application's code, by its traceback.
+"""Relates an exception to a position in the application's code, by its traceback.
 
-A place names its frame by id. A reference would keep the frame's variables alive after its return.
+A position names its frame by id, because a reference would keep the frame's variables alive.
 """
 
 import ast
@@ -8,6 +8,7 @@ import dis
 import linecache
 import sys
 from collections.abc import Iterator
+from functools import lru_cache
 from traceback import walk_tb
 from types import CodeType, FrameType
 from typing import NamedTuple
@@ -18,7 +19,7 @@ from millstream._client.unsupported_names import UnsupportedConsumerNames
 _REGULAR_EXITS = ("POP_TOP", "POP_ITER", "RETURN_")
 
 
-class Place(NamedTuple):
+class CodePosition(NamedTuple):
     """An instruction in one call of a function."""
 
     frame_id: int
@@ -26,7 +27,7 @@ class Place(NamedTuple):
     offset: int
 
     @classmethod
-    def of(cls, frame: FrameType) -> "Place":
+    def of(cls, frame: FrameType) -> "CodePosition":
         """Return the instruction that a frame is running."""
         return cls(id(frame), frame.f_code, frame.f_lasti)
 
@@ -48,8 +49,8 @@ class Place(NamedTuple):
         return offset is not None and self._is_followed_by(offset)
 
     def _offset_of(self, error: BaseException) -> int | None:
-        """Return the instruction at which an exception has reached this place's frame, if it did
-        so, and was not raised by a call of a consumer."""
+        """Return the instruction at which an exception has reached this position's frame, if it
+        did so, and was not raised by a call of a consumer."""
         entry, found = error.__traceback__, None
         while entry is not None:
             if (id(entry.tb_frame), entry.tb_frame.f_code) == (self.frame_id, self.code):
@@ -60,12 +61,11 @@ class Place(NamedTuple):
         return found.tb_lasti
 
     def _is_followed_by(self, offset: int) -> bool:
-        """True if an instruction is in the innermost loop around this place, or without a loop,
+        """True if an instruction is in the innermost loop around this position, or without a loop,
         comes after it. The bytecode does not show where a loop ends, so this reads the source."""
         own, other = _line_at(self.code, self.offset), _line_at(self.code, offset)
-        loops = _loops_around(self.code, own, is_iterating=self.instruction == "FOR_ITER")
-        innermost = min(loops, key=len, default=None)
-        return offset > self.offset if innermost is None else other in innermost
+        loop = _loop_around(self.code, own, is_iterating=self.instruction == "FOR_ITER")
+        return offset > self.offset if loop is None else other in loop
 
 
 def _line_at(code: CodeType, offset: int) -> int:
@@ -73,19 +73,23 @@ def _line_at(code: CodeType, offset: int) -> int:
     return next(lines, None) or 0
 
 
-def _loops_around(code: CodeType, line: int, *, is_iterating: bool) -> Iterator[range]:
-    """Yield the lines of each loop that repeats a call in a line. A call that only creates the
-    iterable of a ``for`` loop is not repeated by it."""
+# A program may fail on every record, and parsing its file takes milliseconds.
+@lru_cache(maxsize=64)
+def _loop_around(code: CodeType, line: int, *, is_iterating: bool) -> range | None:
+    """Return the lines of the innermost loop that repeats a call in a line. A call that only
+    creates the iterable of a ``for`` loop is not repeated by it."""
     try:
         tree = ast.parse("".join(linecache.getlines(code.co_filename)))
     except SyntaxError:  # The file has changed since it was loaded.
-        return
+        return None
+    loops = []
     for node in ast.walk(tree):
         if isinstance(node, ast.While | ast.For | ast.AsyncFor):
             lines = range(node.lineno, (node.body[-1].end_lineno or 0) + 1)
             creates = isinstance(node, ast.For) and line < node.body[0].lineno and not is_iterating
             if line in lines and node.lineno >= code.co_firstlineno and not creates:
-                yield lines
+                loops.append(lines)
+    return min(loops, key=len, default=None)
 
 
 def _is_own(frame: FrameType) -> bool:
@@ -110,11 +114,11 @@ def looping_frame() -> FrameType | None:
     A generator that is closed at a `yield` has only passed the records on.
     """
     frame = calling_frame()
-    while frame is not None and Place.of(frame).instruction in ("YIELD_VALUE", "RESUME"):
+    while frame is not None and CodePosition.of(frame).instruction in ("YIELD_VALUE", "RESUME"):
         frame = frame.f_back
-    return (
-        None if frame is None or Place.of(frame).instruction.startswith(_REGULAR_EXITS) else frame
-    )
+    if frame is None or CodePosition.of(frame).instruction.startswith(_REGULAR_EXITS):
+        return None
+    return frame
 
 
 def with_contexts(error: BaseException | None) -> Iterator[BaseException]:

@@ -13,7 +13,7 @@ from opentelemetry.trace import Span
 from millstream._errors import MillstreamError
 from millstream._fetch.records import ConsumerRecord
 from millstream._producer.batch import Batch
-from millstream._producer.intake import HeadersInput, Place
+from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import _awaitable
 from millstream._producer.processing import ProcessState
 from millstream._producer.receipt import Receipt
@@ -71,7 +71,7 @@ def _start_many(
     return span, [merged[id(pairs)] for pairs in details.headers]
 
 
-def _end_after_one(span: Span, place: Place) -> None:
+def _end_after_one(span: Span, place: BatchSlot) -> None:
     def end(receipt: Receipt) -> None:
         stored = receipt.batch.metadata(receipt.place)
         span.set_attribute(_spans.PARTITION, str(stored.partition))

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
-from millstream.opentelemetry._frames import Place
+from millstream.opentelemetry._frames import CodePosition
 
 # Finalizers run between two frames of an unwinding. After this many calls, the exception has gone
 # to native code, such as an event loop, and the watched frames may never run again.
@@ -26,7 +26,7 @@ class _Watch:
 
     def __init__(self, frame: FrameType, observer: Observer) -> None:
         self.observers = [observer]
-        self._frame, self._place = frame, Place.of(frame)
+        self._frame, self._place = frame, CodePosition.of(frame)
         self._frames = [one for one in (frame, frame.f_back) if one is not None]
         self._has_escaped = False
         self._calls = 0
@@ -40,13 +40,15 @@ class _Watch:
             self._end(error)
         elif event == "return" and frame is self._frame:
             # An asyncio task, for example, takes the exception without running Python code.
-            self._has_escaped = not Place.of(frame).instruction.startswith(("RETURN_", "YIELD_"))
+            self._has_escaped = not CodePosition.of(frame).instruction.startswith(
+                ("RETURN_", "YIELD_")
+            )
         elif event == "call":
             self._calls += 1
             if self._calls > _CALLS_MAX:
                 self._has_escaped = True
                 self._end(None)
-        elif Place.of(frame).instruction != "PUSH_EXC_INFO":
+        elif CodePosition.of(frame).instruction != "PUSH_EXC_INFO":
             self._end(error)
 
     def _end(self, error: BaseException | None) -> None:

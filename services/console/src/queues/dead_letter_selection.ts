@@ -5,9 +5,9 @@
 
 import type { SubscribedRecord } from "@millstream/v1/broker_service_pb";
 import type { DeadLetterBacklog } from "@millstream/v1/queue_service_pb";
-import type { Place } from "../logs/model/line";
+import type { RecordAddress } from "../logs/model/line";
 
-export interface Letter extends Place {
+export interface Letter extends RecordAddress {
   groupId: string;
   /** The topic of the original record. */
   source: string;

@@ -13,7 +13,7 @@ import { records } from "../api/clients";
 import { useMay } from "../api/permissions";
 import { useFailure } from "../api/queries";
 import { SkipDialog } from "../groups/skip_dialog";
-import { Line, type Place, placeId } from "../logs/model/line";
+import { Line, placeId, type RecordAddress } from "../logs/model/line";
 import { href, useRoute } from "../route";
 import { escaped } from "../text/escapes";
 import { historyHref } from "../topics/records/navigation";
@@ -52,7 +52,7 @@ export function RecordPage({ topic }: { topic: string }) {
   );
 }
 
-function DescribedRecord({ place }: { place: Place }) {
+function DescribedRecord({ place }: { place: RecordAddress }) {
   const mayWrite = useMay("anyTopic")(AclOperation.WRITE);
   const [isResending, setResending] = useState(false);
   const [skippingGroup, setSkippingGroup] = useState<string>();
@@ -162,7 +162,11 @@ function DescribedRecord({ place }: { place: Place }) {
   );
 }
 
-function Neighbor(props: { place: Place; offset: bigint | undefined; children: ReactNode }) {
+function Neighbor(props: {
+  place: RecordAddress;
+  offset: bigint | undefined;
+  children: ReactNode;
+}) {
   const { place, offset, children } = props;
   if (offset === undefined) return <Button disabled>{children}</Button>;
   return (
@@ -172,7 +176,13 @@ function Neighbor(props: { place: Place; offset: bigint | undefined; children: R
   );
 }
 
-function NextRecord({ place, described }: { place: Place; described: DescribeRecordResponse }) {
+function NextRecord({
+  place,
+  described,
+}: {
+  place: RecordAddress;
+  described: DescribeRecordResponse;
+}) {
   const offset = described.nextOffset;
   if (offset === undefined) return <span>No record follows yet.</span>;
   return <a href={recordHref({ ...place, offset })}>Go to the next record, at offset {offset}</a>;

@@ -10,7 +10,7 @@ from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.kafka.admin.changes import Change, Changes, errors_into
 from millstream_server.kafka.admin.partition_results import (
-    Place,
+    PartitionName,
     by_topic,
     copy_errors,
     find_partition,
@@ -73,7 +73,7 @@ async def elect_leaders(
     )
 
 
-def _in_need(image: Image, kind: int) -> list[Place]:
+def _in_need(image: Image, kind: int) -> list[PartitionName]:
     """Return the partitions that need an election. This includes those whose election will fail,
     because Kafka reports them."""
     return [

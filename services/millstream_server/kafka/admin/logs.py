@@ -13,7 +13,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin.changes import Change, Changes
 from millstream_server.kafka.admin.partition_results import (
-    Place,
+    PartitionName,
     by_topic,
     find_partition,
     portions,
@@ -84,7 +84,7 @@ class Logs:
             ]
         )
 
-    def _deletion_error(self, place: Place, offset: int) -> ErrorCode:
+    def _deletion_error(self, place: PartitionName, offset: int) -> ErrorCode:
         image = self._plane.image
         try:
             topic = image.topics[find_partition(image, place)[0]]
@@ -140,7 +140,9 @@ class Logs:
         )
 
 
-def _directory(found: public.LogDir, wanted: set[Place] | None) -> describe.DescribeLogDirsResult:
+def _directory(
+    found: public.LogDir, wanted: set[PartitionName] | None
+) -> describe.DescribeLogDirsResult:
     if found.offline_reason:
         return describe.DescribeLogDirsResult(
             error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=found.path

@@ -9,10 +9,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.kafka.admin.changes import Result
 
 # A topic's name and the number of one of its partitions.
-Place = tuple[str, int]
+PartitionName = tuple[str, int]
 
 
-def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
+def find_partition(image: Image, place: PartitionName) -> tuple[bytes, PartitionState]:
     """The topic's id and the partition. Raises ServiceError."""
     name, number = place
     topic_id = image.topic_ids.get(name, b"")
@@ -23,7 +23,7 @@ def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
     return topic_id, partition
 
 
-def portions[T](parts: Mapping[Place, T], size: int) -> Iterator[dict[Place, T]]:
+def portions[T](parts: Mapping[PartitionName, T], size: int) -> Iterator[dict[PartitionName, T]]:
     """Split the parts, in order, into lists of a limited size."""
     items = list(parts.items())
     for first in range(0, len(items), size):
@@ -41,7 +41,7 @@ def copy_errors(
             result.error_message = answer.message
 
 
-def by_topic[T](results: Mapping[Place, T]) -> list[tuple[str, list[T]]]:
+def by_topic[T](results: Mapping[PartitionName, T]) -> list[tuple[str, list[T]]]:
     """The names of the topics, each with the results of its partitions."""
     topics: dict[str, list[T]] = {}
     for (name, _), result in results.items():

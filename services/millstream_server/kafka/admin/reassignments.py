@@ -12,7 +12,7 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin.changes import Change, Changes, check_replica_ids, errors_into
 from millstream_server.kafka.admin.partition_results import (
-    Place,
+    PartitionName,
     by_topic,
     copy_errors,
     find_partition,
@@ -55,7 +55,7 @@ async def alter_reassignments(
 
 
 def _move(
-    image: Image, place: Place, replicas: Sequence[int] | None, *, any_factor: bool
+    image: Image, place: PartitionName, replicas: Sequence[int] | None, *, any_factor: bool
 ) -> public.PartitionReassignment:
     """An entry without ``replicas`` cancels the reassignment."""
     topic_id, partition = find_partition(image, place)

@@ -30,7 +30,7 @@ export interface Thrown {
 export type Decoding = Partial<Pick<SearchHit, "decodedKey" | "decodedValue" | "isEvent">>;
 
 /** Where a record is stored. */
-export interface Place {
+export interface RecordAddress {
   topic: string;
   partition: number;
   offset: bigint;
@@ -110,11 +110,11 @@ function thrown(type?: string, message = "", frame = ""): Thrown | undefined {
 export const DURATION = "@duration_ms";
 export const ROUTE = "@route";
 
-export function placeId({ topic, partition, offset }: Place): string {
+export function placeId({ topic, partition, offset }: RecordAddress): string {
   return `${topic}:${partition}:${offset}`;
 }
 
-export function parsePlace(id: string | null): Place | undefined {
+export function parsePlace(id: string | null): RecordAddress | undefined {
   const [, topic, partition, offset] = /^(.+):(\d{1,9}):(\d{1,18})$/.exec(id ?? "") ?? [];
   return topic && offset
     ? { topic, partition: Number(partition), offset: BigInt(offset) }
@@ -122,7 +122,7 @@ export function parsePlace(id: string | null): Place | undefined {
 }
 
 /** The fields are listed on first use, because a fast tail shows only some of its lines. */
-export class Line implements Place {
+export class Line implements RecordAddress {
   readonly partition: number;
   readonly offset: bigint;
   readonly id: string;

@@ -6,11 +6,11 @@ import type { ReactNode } from "react";
 import { Button } from "../../ui/button";
 import { Notice } from "../../ui/notices";
 import { Loaded } from "../../ui/states";
-import { type Line, type Place, placeId } from "../model/line";
+import { type Line, placeId, type RecordAddress } from "../model/line";
 import { readAround } from "../search/reading";
 import { LineRow } from "./line_row";
 
-export function StoredLine(props: { place: Place; children: (line: Line) => ReactNode }) {
+export function StoredLine(props: { place: RecordAddress; children: (line: Line) => ReactNode }) {
   const { place } = props;
   const query = useQuery({
     queryKey: ["line", placeId(place)],
@@ -34,7 +34,7 @@ export function StoredLine(props: { place: Place; children: (line: Line) => Reac
 }
 
 /** Shows the line of a link if it is not among the loaded hits. */
-export function LinkedLine({ place, onClose }: { place: Place; onClose: () => void }) {
+export function LinkedLine({ place, onClose }: { place: RecordAddress; onClose: () => void }) {
   return (
     <section className="card linked" aria-label="Linked line">
       <header>

@@ -7,13 +7,19 @@ import { Button } from "../../ui/button";
 import { Dialog } from "../../ui/dialog";
 import { Notice } from "../../ui/notices";
 import { Loaded } from "../../ui/states";
-import { type Place, placeId } from "../model/line";
+import { placeId, type RecordAddress } from "../model/line";
 import { readAround } from "../search/reading";
 import { ShortList } from "./short_list";
 
 const STEP = 25;
 
-export function SurroundingsDialog({ place, onClose }: { place: Place; onClose: () => void }) {
+export function SurroundingsDialog({
+  place,
+  onClose,
+}: {
+  place: RecordAddress;
+  onClose: () => void;
+}) {
   const [before, setBefore] = useState(STEP);
   const [after, setAfter] = useState(STEP);
   const id = placeId(place);

@@ -2,7 +2,7 @@
 
 import { broker, search } from "../../api/clients";
 import { checkResults } from "../../api/failure";
-import type { Line, Place } from "../model/line";
+import type { Line, RecordAddress } from "../model/line";
 import { linesOf } from "./responses";
 
 export interface Surroundings {
@@ -31,7 +31,7 @@ export async function readBounds(
 
 /** Reads the records from `before` offsets before a place to `after` offsets after it. */
 export async function readAround(
-  { topic, partition, offset }: Place,
+  { topic, partition, offset }: RecordAddress,
   before: number,
   after: number,
   signal: AbortSignal,

@@ -7,7 +7,7 @@
  */
 
 import { failureOf } from "../../api/failure";
-import type { Line, Place } from "../../logs/model/line";
+import type { Line, RecordAddress } from "../../logs/model/line";
 import { type FeedState, FIRST_STATE } from "../../logs/search/feed";
 import type { readBounds } from "../../logs/search/reading";
 import { unreadableSummary } from "../../logs/search/remarks";
@@ -30,7 +30,7 @@ export class OffsetFeed {
   /** A feed that goes backward begins before the offset of `place`. */
   constructor(
     readonly calls: { search: Search; readBounds: typeof readBounds },
-    readonly place: Place,
+    readonly place: RecordAddress,
     readonly query: string,
     readonly isBackward: boolean,
   ) {

@@ -6,7 +6,7 @@ from graphlib import CycleError, TopologicalSorter
 from millstream import SchemaVersion
 
 #: A subject and the number of a version.
-Place = tuple[str, int]
+VersionKey = tuple[str, int]
 
 # The broker compiles a request's schemas within one timeout, and stores them in one Raft entry.
 _BATCH_VERSIONS = 100
@@ -14,7 +14,7 @@ _BATCH_BYTES = 512 * 1024
 _FREE = "; `millstream schema delete --permanent` frees the version"
 
 
-def by_place(versions: Iterable[SchemaVersion]) -> dict[Place, SchemaVersion]:
+def by_place(versions: Iterable[SchemaVersion]) -> dict[VersionKey, SchemaVersion]:
     """Index versions by their subject and number."""
     return {(version.subject, version.version): version for version in versions}
 
@@ -25,7 +25,7 @@ def label_of(version: SchemaVersion) -> str:
 
 
 def conflicts(
-    source: Mapping[Place, SchemaVersion], target: Mapping[Place, SchemaVersion]
+    source: Mapping[VersionKey, SchemaVersion], target: Mapping[VersionKey, SchemaVersion]
 ) -> Iterator[str]:
     """Yield the obstacles that the two listings show. The broker finds those in the content."""
     for place, version in source.items():
@@ -41,11 +41,11 @@ def conflicts(
 
 
 def with_dependencies(
-    versions: Iterable[SchemaVersion], source: Mapping[Place, SchemaVersion]
+    versions: Iterable[SchemaVersion], source: Mapping[VersionKey, SchemaVersion]
 ) -> list[SchemaVersion]:
     """Return versions with all the versions of the source that they refer to, each after its
     references. Raises ValueError if the references form a cycle."""
-    graph: dict[Place, list[Place]] = {}
+    graph: dict[VersionKey, list[VersionKey]] = {}
     pending = list(by_place(versions))
     for place in pending:  # The list grows.
         if place not in graph:
@@ -81,6 +81,6 @@ def batches(versions: Sequence[SchemaVersion]) -> Iterator[list[SchemaVersion]]:
         yield batch
 
 
-def _references_of(version: SchemaVersion) -> list[Place]:
+def _references_of(version: SchemaVersion) -> list[VersionKey]:
     references = version.schema.references if version.schema else ()
     return [(each.subject, each.version or 0) for each in references]

@@ -22,7 +22,7 @@ from millstream import (
     UnknownResourceError,
 )
 from millstream_server.cli.commands.schemas import import_plan, options
-from millstream_server.cli.commands.schemas.import_plan import Place, by_place, label_of
+from millstream_server.cli.commands.schemas.import_plan import VersionKey, by_place, label_of
 from millstream_server.cli.commands.schemas.permissions import check_allowed
 from millstream_server.cli.invocation.failures import CommandError, exit_code_of
 from millstream_server.cli.invocation.invocation import Invocation
@@ -58,7 +58,7 @@ _COLUMNS = (
 class _Content:
     """Everything that is copied."""
 
-    versions: Mapping[Place, SchemaVersion]
+    versions: Mapping[VersionKey, SchemaVersion]
     # The values that are set, by subject. The registry's own have the empty name.
     settings: Mapping[str, Mapping[str, Any]]
 
@@ -185,7 +185,7 @@ def _values(output: Output, subject: str, found: "SourceSettings") -> dict[str, 
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _versions_here(admin: "Admin") -> dict[Place, SchemaVersion]:
+def _versions_here(admin: "Admin") -> dict[VersionKey, SchemaVersion]:
     subjects = admin.list_subjects(include_deleted=True)
     return by_place(version for subject in subjects for version in subject.versions)
 
@@ -193,8 +193,8 @@ def _versions_here(admin: "Admin") -> dict[Place, SchemaVersion]:
 def _validated(
     output: Output,
     admin: "Admin",
-    source: Mapping[Place, SchemaVersion],
-    target: Mapping[Place, SchemaVersion],
+    source: Mapping[VersionKey, SchemaVersion],
+    target: Mapping[VersionKey, SchemaVersion],
 ) -> list[SchemaVersion]:
     """Return the versions in the order of their import. Raises CommandError after conflicts."""
     try:
@@ -220,7 +220,7 @@ def _rejections(
     output: Output,
     admin: "Admin",
     ordered: Sequence[SchemaVersion],
-    source: Mapping[Place, SchemaVersion],
+    source: Mapping[VersionKey, SchemaVersion],
 ) -> Iterator[str]:
     """Yield the broker's objections. Earlier batches are not stored yet, so each request includes
     the versions that it refers to, and those that have its ids first."""
@@ -250,7 +250,7 @@ def _about(version: SchemaVersion, objection: str) -> str:
 
 
 def _setting_changes(
-    admin: "Admin", content: _Content, before: Mapping[Place, SchemaVersion]
+    admin: "Admin", content: _Content, before: Mapping[VersionKey, SchemaVersion]
 ) -> tuple[dict[str, dict[str, Any]], list[str]]:
     """Return the settings to change by subject, and a phrase for each change that overrides a
     choice made here, or that affects subjects which the source does not have."""
@@ -298,7 +298,7 @@ def _copy(
         ) from error
 
 
-def _verify(admin: "Admin", source: Mapping[Place, SchemaVersion]) -> None:
+def _verify(admin: "Admin", source: Mapping[VersionKey, SchemaVersion]) -> None:
     target = _versions_here(admin)
     for place, version in source.items():
         here = target.get(place)
@@ -315,7 +315,7 @@ def _verify(admin: "Admin", source: Mapping[Place, SchemaVersion]) -> None:
 
 
 def _report(
-    invocation: Invocation, url: str, content: _Content, before: Mapping[Place, SchemaVersion]
+    invocation: Invocation, url: str, content: _Content, before: Mapping[VersionKey, SchemaVersion]
 ) -> None:
     rows: dict[str, dict[str, Any]] = {
         name: {"subject": name, "versions": 0, "new": 0, "deleted": 0}
