@@ -1,6 +1,6 @@
 """The JSON documents with which other programs decode archived records. This module is pure.
 
-docs/logs/archive-format.md describes them. No node reads them, and nothing deletes them.
+docs/reference/archive-format.md describes them. No node reads them, and nothing deletes them.
 """
 
 from uuid import UUID

@@ -2,8 +2,8 @@
 
 A manifest consists of a *head* and its *pages*. Each reference includes a size and a checksum, so
 the pointer in the metadata verifies every object. Users read these documents with SQL engines, as
-docs/logs/archive-format.md describes. A later release may add fields without a new format version,
-if it is safe both to ignore them and to drop them.
+docs/reference/archive-format.md describes. A later release may add fields without a new format
+version, if it is safe both to ignore them and to drop them.
 """
 
 from collections.abc import Iterable, Sequence

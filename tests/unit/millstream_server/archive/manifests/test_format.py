@@ -36,7 +36,7 @@ def decode_with(head, **fields):
 
 
 def test_the_manual_describes_every_field():
-    described = re.findall(r"`(\w+)`", (ROOT / "docs/logs/archive-format.md").read_text())
+    described = re.findall(r"`(\w+)`", (ROOT / "docs/reference/archive-format.md").read_text())
     for kind in (
         ManifestHead,
         ManifestPage,
