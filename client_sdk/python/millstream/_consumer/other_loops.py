@@ -4,17 +4,21 @@ This module does no I/O.
 """
 
 import gc
-from collections.abc import Iterable, Iterator
+import sys
+from collections.abc import Iterable, Iterator, Sequence, Set
+from functools import partial
 from itertools import chain, compress
 from typing import Any
 
 from millstream._client.transaction_input import Activity
+from millstream._consumer.virtual_loops import VirtualLoop, running_loops
 from millstream._fetch.records import ConsumerRecord
 
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
 _ITERATOR_TYPE_IDS = frozenset(id(type(iter(collection))) for collection in _COLLECTIONS)
 _FIRST_CHECKS = 8
 _YOUNG_GENERATIONS = (0, 1)
+_HAS_VIRTUAL_LOOPS = sys.version_info >= (3, 15)
 
 
 class ConsumerLoop:
@@ -55,12 +59,13 @@ class CopyLoopDetector:
     evidence is the loop's iterator. At a poll's first output, that is normally a young object, and
     cheap to find. Otherwise, finding it takes a pass over all objects. A program keeps its
     structure, so only the first polls get that pass, and later ones at doubling intervals.
+    A loop over a list has no iterator in Python 3.15, so ``virtual_loops`` stands in for it.
     """
 
     def __init__(self) -> None:
         self._polls = 0
         self._has_found = False
-        self._held: list[Iterator[object]] = []
+        self._held: list[Iterator[object] | VirtualLoop] = []
         self._held_count: int | None = None
 
     def hold_running(self, items: Iterable[object]) -> None:
@@ -74,6 +79,7 @@ class CopyLoopDetector:
             if self._held_count is not None and len(self._held) >= self._held_count:
                 break
         self._held_count = len(self._held)
+        self._held += _virtual_loops(identities)
 
     def is_looping_over(self, items: Iterable[object]) -> bool:
         """True if a loop has yet to reach one of these items, or was left before it."""
@@ -86,31 +92,57 @@ class CopyLoopDetector:
         self._polls += 1
         if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
             return False
-        is_looping = any(_is_before(iterator, identities) for iterator in _iterators([None]))
+        loops = chain(_iterators([None]), _virtual_loops(identities))
+        is_looping = any(_is_before(loop, identities) for loop in loops)
         self._has_found |= is_looping
         return is_looping
 
 
 def _iterators(generations: Iterable[int | None]) -> list[Any]:
     """Return the iterators over built-in collections in some of the collector's generations."""
+    return _objects(_ITERATOR_TYPE_IDS, generations)
+
+
+def _virtual_loops(identities: set[int]) -> list[VirtualLoop]:
+    """Return the loops without an iterator that have yet to reach one of the items."""
+    if not _HAS_VIRTUAL_LOOPS:
+        return []
+    leads_to_item = partial(_leads_to, identities=identities)
+
+    def find_lists() -> Iterator[list[list[Any]]]:
+        for generations in (_YOUNG_GENERATIONS, [None]):
+            lists = _objects({id(list)}, generations)
+            yield [elements for elements in lists if any(map(leads_to_item, elements[:4]))]
+
+    loops = running_loops(leads_to_item, find_lists)
+    return [loop for loop in loops if _is_before(loop, identities)]
+
+
+def _objects(type_ids: Set[int], generations: Iterable[int | None]) -> list[Any]:
+    """Return the objects of some types, except for empty collections."""
     # The three steps are lazy, so that no Python code runs while the list has the objects. Another
     # thread would fail to finish a tuple that the list refers to.
     objects: list[Any] = []
     fill = map(objects.extend, map(gc.get_objects, generations))
-    select = compress(objects, map(_ITERATOR_TYPE_IDS.__contains__, map(id, map(type, objects))))
+    select = compress(objects, map(type_ids.__contains__, map(id, map(type, objects))))
     clear = map(list.clear, [objects])
     return list(filter(None, chain(fill, select, clear)))
 
 
-def _is_before(iterator: Any, identities: set[int]) -> bool:
-    """True if an iterator's next value leads to an item. The iterator is not advanced."""
+def _is_before(loop: Any, identities: set[int]) -> bool:
+    """True if the next value of an iterator or a virtual loop leads to an item."""
+    following = loop.following() if isinstance(loop, VirtualLoop) else _following(loop)
+    return any(_leads_to(value, identities) for value in following)
+
+
+def _following(iterator: Any) -> Sequence[Any]:
+    """Return an iterator's next value, if it has one. The iterator is not advanced."""
     try:
         _, (collection,), *state = iterator.__reduce__()
     except RuntimeError:  # Its dictionary has changed, so the loop cannot continue.
-        return False
+        return ()
     index = state[0] if state else 0
-    following = collection[index : index + 1] if type(collection) in (list, tuple) else ()
-    return any(_leads_to(value, identities) for value in following)
+    return collection[index : index + 1] if type(collection) in (list, tuple) else ()
 
 
 def _leads_to(value: Any, identities: set[int], depth: int = 2) -> bool:

@@ -405,6 +405,59 @@ def error_in_an_aged_copy(records, block, send):
             send(record)
 
 
+def plain_break_in_a_copy(records, block, send):
+    copy = SimpleNamespace(pairs=[(record.offset, record) for record in records])
+    with block():
+        for offset, record in copy.pairs:
+            send(record)
+            if offset == 1:
+                break
+
+
+def error_in_an_unnamed_aged_copy(records, block, send):
+    sent = []
+    with block(), suppress(ZeroDivisionError):
+        for record in sorted(records, reverse=True):
+            gc.collect(1)
+            sent.append(record)
+            assert 1 / (3 - len(sent))
+            send(record)
+
+
+def each_group_of_a_list(records, block, send):
+    copy = list(records)
+    groups = [copy[:4], copy[4:]]
+    for group in groups:
+        whole_sorted(group, block, send)
+
+
+def whole_before_another_loop(records, block, send):
+    copy = list(records)
+    with block():
+        for record in copy:
+            send(record)
+        for record in copy[:1]:
+            assert record.value
+
+
+def whole_from_a_generator(records, block, send):
+    def last_first():
+        copy = sorted(records)
+        yield from copy[1:]
+        yield copy[0]
+
+    with block():
+        for record in last_first():
+            send(record)
+
+
+def whole_beside_another_copy(records, block, send):
+    other = SimpleNamespace(copy=list(records))
+    with block():
+        for record in sorted(other.copy, reverse=True):
+            send(record)
+
+
 def each_sorted(records, block, send):
     each_record(sorted(records), block, send)
 
@@ -460,9 +513,11 @@ def run(program, world, producer, consumer, records, *, crash_at=None):
 PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
 WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
-WHOLE += [whole_with_an_inner_break]
+WHOLE += [whole_with_an_inner_break, whole_before_another_loop, whole_from_a_generator]
+WHOLE += [whole_beside_another_copy]
 UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
 UNKNOWN += [each_sorted, each_filtered, each_partition, break_in_a_copy, error_in_an_aged_copy]
+UNKNOWN += [plain_break_in_a_copy, error_in_an_unnamed_aged_copy, each_group_of_a_list]
 
 
 @pytest.mark.parametrize("program", PARTIAL)
@@ -512,6 +567,17 @@ def test_the_record_at_a_break_is_not_committed(world, is_iterating, count):
         delivered_again = values(consumer.consume(8 - count, LIMIT_S))
     assert delivered_again == uncommitted(world)
     assert sorted(world.output() + delivered_again) == DIGITS
+
+
+async def test_an_asyncio_block_for_each_record_of_a_sorted_copy_commits_nothing(world):
+    world.feed(*DIGITS)
+    async with world.producer(AsyncProducer) as producer, world.consumer(AsyncConsumer) as consumer:
+        records = await consumer.consume(8, LIMIT_S)
+        with pytest.raises(InvalidTransactionStateError, match=r"use producer\.process"):  # noqa: PT012
+            for record in sorted(records, reverse=True):
+                async with producer.transaction(consumer):
+                    await producer.send(world.sink, record.value)
+    assert (world.output(), uncommitted(world)) == ([], DIGITS)
 
 
 async def test_a_new_loop_over_the_consumer_receives_the_record_at_the_last_break(world):
