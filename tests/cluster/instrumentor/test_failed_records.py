@@ -317,7 +317,7 @@ def test_a_polled_list_can_be_pickled(traced):
 
 
 PROGRAM = """
-import asyncio, sys, threading
+import asyncio, gc, sys, threading
 from millstream import AsyncConsumer, Consumer
 from millstream.opentelemetry import MillstreamInstrumentor
 from opentelemetry.sdk.trace import TracerProvider
@@ -329,6 +329,8 @@ def line(span):
 provider = TracerProvider()
 provider.add_span_processor(BatchSpanProcessor(ConsoleSpanExporter(formatter=line)))
 MillstreamInstrumentor().instrument(tracer_provider=provider)
+# The record must outlive its consumer.
+sys.excepthook = lambda *raised: (gc.collect(), sys.__excepthook__(*raised))
 servers, topic = sys.argv[1:]
 options = {"bootstrap_servers": servers, "auto_offset_reset": "earliest"}
 

@@ -9,6 +9,7 @@ import atexit
 import sys
 import threading
 import time
+from collections import deque
 from functools import cache
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -68,7 +69,9 @@ class OpenRecord:
 
     def _unwound(self, error: BaseException | None, may_appear: bool) -> None:
         self.blame(error)
-        if not may_appear:
+        if may_appear:
+            _escaped.append(self)
+        else:
             self.end()
 
     def blame(self, visible: BaseException | None) -> None:
@@ -102,6 +105,9 @@ class OpenRecord:
 
 # The open records of each consumer.
 _open: WeakKeyDictionary[Any, dict[OpenRecord, None]] = WeakKeyDictionary()
+# The latest records whose exceptions have left a task. Their consumers may be collected before such
+# an exception ends the program. The number is arbitrary.
+_escaped: deque[OpenRecord] = deque(maxlen=16)
 
 
 def settle(consumer: Any, error: BaseException | None) -> None:
@@ -114,7 +120,7 @@ def settle(consumer: Any, error: BaseException | None) -> None:
 
 def blame_all(error: BaseException | None) -> None:
     """Fail the open records of any consumer to which an uncaught exception belongs."""
-    for records in list(_open.values()):
+    for records in [*_open.values(), _escaped]:
         for record in list(records):
             record.blame(error)
 
@@ -133,5 +139,9 @@ def _watch_uncaught_exceptions() -> None:
 
 
 def _at_exit() -> None:
+    error = getattr(sys, "last_exc", None)
     for consumer in list(_open):
-        settle(consumer, getattr(sys, "last_value", None))
+        settle(consumer, error)
+    for record in list(_escaped):
+        record.blame(error)
+        record.end()
