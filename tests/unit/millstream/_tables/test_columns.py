@@ -7,6 +7,7 @@ import random
 import sys
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
+from importlib.util import find_spec
 from itertools import count
 from uuid import UUID
 
@@ -167,7 +168,7 @@ def test_random_avro_is_read_as_written_and_both_libraries_agree_on_corrupt_valu
         pyarrow.parquet.write_table(table, io.BytesIO())
 
         reader = AvroReader(json.dumps(schema), [])
-        if is_native:
+        if is_native and find_spec("pyruhvro"):  # The extra omits it under Python 3.15.
             assert reader.read_at_once(pa.array([one[5:] for one in values])) is not None
         slow = AvroReader(json.dumps(schema), [])
         slow.read_at_once = lambda _: None
