@@ -162,7 +162,8 @@ class QueryCount:
             self._warn(
                 f"Some lines of {as_code(self._topic)} do not count, because their own time is "
                 f"more than {AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they "
-                "were imported, check the clock and the time zone of their source."
+                "were imported, check the clock and the time zone of their source. If they are "
+                "events, set the topic's `search.mode=events`."
             )
         if len(found.rows):
             self._count(SelectedRows(rows.block, found.rows, context), shared)
