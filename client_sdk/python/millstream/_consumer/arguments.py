@@ -17,6 +17,8 @@ def topics_and_config(
     """Separate topic names from settings, which other clients take as the first argument."""
     names = tuple(topic for topic in topics if isinstance(topic, str | Topic))
     for topic in topics:
+        if isinstance(topic, list | tuple | set):
+            raise TypeError("pass each topic as a separate argument, as in Consumer(*topics)")
         if not isinstance(topic, str | Topic):
             config = {**topic, **(config or {})}
     return names, config

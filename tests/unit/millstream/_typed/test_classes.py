@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, Flag, IntFlag, StrEnum
 from io import BytesIO
-from typing import Annotated, Any, Generic, Literal, Optional, TypeVar
+from typing import Annotated, Any, ClassVar, Generic, Literal, Optional, TypeVar
 from uuid import UUID, uuid4
 
 import fastavro
@@ -143,6 +143,24 @@ def test_an_unsupported_type_fails_with_the_name_of_its_field(hint, reason):
 def test_a_topic_rejects_wrong_arguments(arguments, key, reason):
     with pytest.raises(TypeError, match=reason):
         Topic(*arguments, key=key)
+
+
+def test_an_annotation_that_is_not_stored_may_name_an_undefined_type():
+    @dataclass
+    class Logged:
+        log: ClassVar[Undefined]  # noqa: F821
+        item: int
+
+    assert [one.name for one in shape_of(Logged).fields] == ["item"]
+
+
+def test_a_member_that_hides_a_type_fails_with_the_name_of_its_class():
+    @dataclass
+    class Dated:
+        date: date | None = None
+
+    with pytest.raises(TypeError, match=r"Dated.*a member of the class hides it"):
+        Topic("t", Dated)
 
 
 def test_a_topic_can_be_passed_to_another_process():

@@ -8,6 +8,7 @@ import collections.abc
 import dataclasses
 import re
 import sys
+from annotationlib import Format, ForwardRef
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -79,6 +80,7 @@ _HOOK_KEYS = (*CONSTRAINTS, "now_op", "post_init", "custom_init")
 # The annotations of Pydantic's Json and Base64 types.
 _DECODERS = ("Json", "EncodedBytes", "EncodedStr")
 _NOT_VALIDATION = ("serialization", "metadata", "default", "computed_fields")
+_UNRESOLVED = "cannot be resolved, because a type is undefined, or a member of the class hides it"
 _RESERVED_NAMES = {"float", "array", "map", "record", "enum", "fixed", "union", "error"} | {
     branch_name(Scalar(kind)) for kind in Kind
 }
@@ -180,12 +182,12 @@ class _Derivation:
     def _dataclass_fields(self, cls: type[Any]) -> Iterator[FieldShape]:
         # A class that is defined in a function cannot find itself in its module.
         local = {known.__name__: known for known in self._records if "<" in known.__qualname__}
+        names = {**vars(cls), **local} if local else None
         try:
-            hints = get_type_hints(cls, None, {**vars(cls), **local} if local else None, True)
-        except NameError as error:
-            raise TypeError(
-                f"an annotation of {cls.__name__} cannot be resolved: {error}"
-            ) from None
+            # An annotation that is not stored, such as a ClassVar, may have an undefined name.
+            hints = get_type_hints(cls, None, names, include_extras=True, format=Format.FORWARDREF)
+        except TypeError as error:
+            raise TypeError(f"an annotation of {cls.__name__} {_UNRESOLVED}: {error}") from None
         for name, hint in hints.items():
             if isinstance(hint, dataclasses.InitVar) and not hasattr(cls, name):
                 raise TypeError(f"{cls.__name__}.{name}: an InitVar needs a default")
@@ -225,6 +227,8 @@ class _Derivation:
     def _shape(self, hint: Any, notes: Iterable[Any], where: str) -> Shape:
         """``notes`` are the metadata of the ``Annotated`` types around the hint."""
         _check_not_decoded(notes, where)
+        if isinstance(hint, ForwardRef):
+            raise TypeError(f"{where}: the annotation {_UNRESOLVED}: {hint.__forward_arg__}")
         origin, arguments = get_origin(hint), get_args(hint)
         if origin is Annotated:
             return self._shape(arguments[0], (*arguments[1:], *notes), where)
