@@ -34,7 +34,8 @@ class _ForStatement(NamedTuple):
     target: ast.expr
     iterable: ast.expr
     body: range
-    # True if later code assigns to the loop's variables, which then say nothing about its end.
+    # True if later code, or another run of the loop, may assign to its variables before the commit.
+    # They then say nothing about its end.
     is_target_reused: bool
 
 
@@ -129,7 +130,7 @@ def _value_of(expression: ast.expr, frame: FrameType) -> Any:
 
 @lru_cache(maxsize=1024)
 def _statements_around(code: CodeType, line: int) -> list[_ForStatement]:
-    """Return the ``for`` statements whose bodies have a line, and keep their variables."""
+    """Return the ``for`` statements around a line, unless their bodies assign to their targets."""
     if dis.opmap["FOR_ITER"] not in code.co_code[::2]:
         return []
     scope: ast.AST = parse_file_of(code)
@@ -143,9 +144,21 @@ def _statements_around(code: CodeType, line: int) -> list[_ForStatement]:
         if isinstance(node, ast.For) and line in (body := lines_of(node.body)):
             assignments = list(_assignment_lines(node.target, scope))
             if not any(assignment in body for assignment in assignments):
-                is_reused = any(assignment >= body.stop for assignment in assignments)
+                is_reused = _is_repeated(node, scope) or max(assignments, default=0) >= body.stop
                 statements.append(_ForStatement(node.target, node.iter, body, is_reused))
     return statements
+
+
+def _is_repeated(loop: ast.For, scope: ast.AST) -> bool:
+    """True if another loop encloses a loop more closely than any ``with`` block, as in a retry."""
+    enclosing = [
+        node
+        for node in ast.walk(scope)  # Inner statements come later.
+        if isinstance(node, ast.For | ast.AsyncFor | ast.While | ast.With | ast.AsyncWith)
+        and node is not loop
+        and loop.lineno in lines_of(node.body)
+    ]
+    return bool(enclosing) and not isinstance(enclosing[-1], ast.With | ast.AsyncWith)
 
 
 def _assignment_lines(target: ast.expr, scope: ast.AST) -> Iterator[int]:

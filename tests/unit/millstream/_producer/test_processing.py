@@ -440,6 +440,16 @@ def whole_before_another_loop(records, block, send):
             assert record.value
 
 
+def whole_with_a_retry(records, block, send):
+    pending = list(records)
+    with block():
+        for attempt in range(2):
+            for record in list(pending):
+                if attempt or record is not pending[0]:
+                    send(record)
+            pending = pending[:1]
+
+
 def whole_from_a_generator(records, block, send):
     def last_first():
         copy = sorted(records)
@@ -514,7 +524,7 @@ PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
 WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
 WHOLE += [whole_with_an_inner_break, whole_before_another_loop, whole_from_a_generator]
-WHOLE += [whole_beside_another_copy]
+WHOLE += [whole_beside_another_copy, whole_with_a_retry]
 UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
 UNKNOWN += [each_sorted, each_filtered, each_partition, break_in_a_copy, error_in_an_aged_copy]
 UNKNOWN += [plain_break_in_a_copy, error_in_an_unnamed_aged_copy, each_group_of_a_list]
