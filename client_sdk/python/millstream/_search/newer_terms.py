@@ -3,7 +3,9 @@
 import re
 from collections.abc import Iterable
 
-_QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
+from millstream._text.slips import QUOTED_STRING
+
+_QUOTED = re.compile(rf"(?<![^\s(=<>~]){QUOTED_STRING}")
 _EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
 _OPERATOR = r"(?:\s*+(?:[=<>~]|![=~])|\s++(?:in|IN)\s*+\()"
 _DERIVED_TERM = re.compile(rf"(?<![^\s(])@(?:route|bytes){_OPERATOR}")

@@ -18,7 +18,9 @@ _CONTROL = re.compile(r"[\x00-\x1f]")
 _COMMENT = re.compile(r"\s(?:#|//\s)")
 # A quote opens a string only at the start of a word or a value.
 _OPENING = r"(?<![^\s(\[{=<>~,:])"
-_STRING = re.compile(rf"""{_OPENING}(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
+#: Matches a string in straight quotes, in which a backslash escapes a character.
+QUOTED_STRING = r"""(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')"""
+_STRING = re.compile(_OPENING + QUOTED_STRING)
 _DOUBLED_QUOTES = re.compile(rf"""{_OPENING}(?:""|'')\w""")
 
 
