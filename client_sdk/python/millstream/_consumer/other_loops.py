@@ -11,12 +11,12 @@ from itertools import chain, compress
 from typing import Any
 
 from millstream._client.transaction_input import Activity
+from millstream._consumer.costly_check import CostlyCheck
 from millstream._consumer.virtual_loops import VirtualLoop, running_loops
 from millstream._fetch.records import ConsumerRecord
 
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
 _ITERATOR_TYPE_IDS = frozenset(id(type(iter(collection))) for collection in _COLLECTIONS)
-_FIRST_CHECKS = 8
 _YOUNG_GENERATIONS = (0, 1)
 _HAS_VIRTUAL_LOOPS = sys.version_info >= (3, 15)
 
@@ -57,14 +57,12 @@ class CopyLoopDetector:
 
     Such a program makes the same calls as a correct program until its first commit. The only
     evidence is the loop's iterator. At a poll's first output, that is normally a young object, and
-    cheap to find. Otherwise, finding it takes a pass over all objects. A program keeps its
-    structure, so only the first polls get that pass, and later ones at doubling intervals.
-    A loop over a list has no iterator in Python 3.15, so ``virtual_loops`` stands in for it.
+    cheap to find. Otherwise, finding it takes a pass over all objects. A loop over a list has no
+    iterator in Python 3.15, so ``virtual_loops`` stands in for it.
     """
 
     def __init__(self) -> None:
-        self._polls = 0
-        self._has_found = False
+        self._check = CostlyCheck()
         self._held: list[Iterator[object] | VirtualLoop] = []
         self._held_count: int | None = None
 
@@ -89,12 +87,11 @@ class CopyLoopDetector:
         self._held = []
         if are_unfinished and all(are_unfinished):
             return True
-        self._polls += 1
-        if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
+        if not self._check.take_turn():
             return False
         loops = chain(_iterators([None]), _virtual_loops(identities))
         is_looping = any(_is_before(loop, identities) for loop in loops)
-        self._has_found |= is_looping
+        self._check.has_found |= is_looping
         return is_looping
 
 
@@ -109,12 +106,14 @@ def _virtual_loops(identities: set[int]) -> list[VirtualLoop]:
         return []
     leads_to_item = partial(_leads_to, identities=identities)
 
-    def find_lists() -> Iterator[list[list[Any]]]:
-        for generations in (_YOUNG_GENERATIONS, [None]):
-            lists = _objects({id(list)}, generations)
-            yield [elements for elements in lists if any(map(leads_to_item, elements[:4]))]
+    def lists_in(generations: Iterable[int | None]) -> list[list[Any]]:
+        lists = _objects({id(list)}, generations)
+        wanted = [elements for elements in lists if any(map(leads_to_item, elements[:4]))]
+        lists.clear()  # It has found itself, and would keep the other lists in a reference cycle.
+        return wanted
 
-    loops = running_loops(leads_to_item, find_lists)
+    searches = [partial(lists_in, _YOUNG_GENERATIONS), partial(lists_in, [None])]
+    loops = running_loops(leads_to_item, searches)
     return [loop for loop in loops if _is_before(loop, identities)]
 
 

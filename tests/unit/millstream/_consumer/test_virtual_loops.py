@@ -18,11 +18,10 @@ def is_wanted(value):
 
 
 def find():
-    def find_lists():
-        yield []  # The young generations may lack the list.
-        yield [one for one in gc.get_objects() if type(one) is list and any(map(is_wanted, one))]
+    def search():
+        return [one for one in gc.get_objects() if type(one) is list and any(map(is_wanted, one))]
 
-    return list(running_loops(is_wanted, find_lists))
+    return list(running_loops(is_wanted, [list, search]))  # The first search finds nothing.
 
 
 def named(elements, last):
@@ -81,3 +80,15 @@ def test_a_loop_is_not_reported_if_its_variable_may_not_show_its_progress():
     for other in elements:
         other = elements[0]
         assert (find(), is_wanted(other)) == ([], True)
+
+
+def test_the_search_for_a_list_becomes_rare_if_the_loop_is_over_an_iterator():
+    elements, searches = [Element() for _ in range(100)], []
+
+    def search():
+        searches.append(None)
+        return [elements]
+
+    for element in iter(elements):
+        assert (list(running_loops(is_wanted, [search])), is_wanted(element)) == ([], True)
+    assert len(searches) == 11  # the first eight, and the 16th, 32nd and 64th

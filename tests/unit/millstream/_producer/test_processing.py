@@ -8,7 +8,7 @@ import pickle
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -424,6 +424,39 @@ def error_in_an_unnamed_aged_copy(records, block, send):
             send(record)
 
 
+def backwards(records):
+    return sorted(records, reverse=True)
+
+
+def break_in_a_returned_list(records, block, send):
+    with block():
+        for record in backwards(records):
+            send(record)
+            if record.offset == 1:
+                break
+
+
+def break_in_a_slice_of_a_copy(records, block, send):
+    copy = list(records)
+    with block():
+        for record in copy[:8]:
+            send(record)
+            if record.offset == 1:
+                break
+
+
+def break_before_a_report(records, block, send):
+    copy = list(records)
+    for _ in range(1):
+        with block():
+            for record in copy:
+                send(record)
+                if record.offset == 1:
+                    break
+        for record in copy:
+            assert record.value
+
+
 def each_group_of_a_list(records, block, send):
     copy = list(records)
     groups = [copy[:4], copy[4:]]
@@ -448,6 +481,43 @@ def whole_with_a_retry(records, block, send):
                 if attempt or record is not pending[0]:
                     send(record)
             pending = pending[:1]
+
+
+def whole_with_a_retry_in_a_function(records, block, send):
+    def send_all(pending):
+        for attempt in range(2):
+            with nullcontext():
+                for record in list(pending):
+                    if attempt or record is not pending[0]:
+                        send(record)
+                if attempt:
+                    return
+            pending = pending[:1]
+
+    with block():
+        send_all(list(records))
+
+
+def whole_from_a_returned_list(records, block, send):
+    with block():
+        for record in backwards(records):
+            send(record)
+
+
+def whole_with_a_loop_for_each_record(records, block, send):
+    def send_parts(record):
+        for part in filter(None, [record]):
+            send(part)
+
+    with block():
+        assert [send_parts(record) for record in sorted(records)]
+
+
+def whole_beside_a_nested_copy(records, block, send):
+    copies = [[*records[-1:], *records[:-1]]]
+    with block():
+        for record in (copies[0][index] for index in range(1 - len(records), 1)):
+            send(record)
 
 
 def whole_from_a_generator(records, block, send):
@@ -524,10 +594,12 @@ PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
 WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
 WHOLE += [whole_with_an_inner_break, whole_before_another_loop, whole_from_a_generator]
-WHOLE += [whole_beside_another_copy, whole_with_a_retry]
+WHOLE += [whole_beside_another_copy, whole_with_a_retry, whole_with_a_retry_in_a_function]
+WHOLE += [whole_from_a_returned_list, whole_with_a_loop_for_each_record, whole_beside_a_nested_copy]
 UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
 UNKNOWN += [each_sorted, each_filtered, each_partition, break_in_a_copy, error_in_an_aged_copy]
 UNKNOWN += [plain_break_in_a_copy, error_in_an_unnamed_aged_copy, each_group_of_a_list]
+UNKNOWN += [break_in_a_returned_list, break_in_a_slice_of_a_copy, break_before_a_report]
 
 
 @pytest.mark.parametrize("program", PARTIAL)
@@ -577,6 +649,21 @@ def test_the_record_at_a_break_is_not_committed(world, is_iterating, count):
         delivered_again = values(consumer.consume(8 - count, LIMIT_S))
     assert delivered_again == uncommitted(world)
     assert sorted(world.output() + delivered_again) == DIGITS
+
+
+async def test_an_asyncio_block_that_leaves_a_returned_list_early_commits_nothing(world):
+    async def process_one_record_of_each_poll(producer, consumer):
+        while records := await consumer.consume(8, LIMIT_S):
+            async with producer.transaction(consumer):
+                for record in backwards(records):
+                    await producer.send(world.sink, record.value)
+                    break
+
+    world.feed(*DIGITS)
+    async with world.producer(AsyncProducer) as producer, world.consumer(AsyncConsumer) as consumer:
+        with pytest.raises(InvalidTransactionStateError, match=r"use producer\.process"):
+            await process_one_record_of_each_poll(producer, consumer)
+    assert (world.output(), uncommitted(world)) == ([], DIGITS)
 
 
 async def test_an_asyncio_block_for_each_record_of_a_sorted_copy_commits_nothing(world):
