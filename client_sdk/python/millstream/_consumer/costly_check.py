@@ -1,4 +1,4 @@
-"""Rations a check of the application's loops that takes a pass over all objects."""
+"""Limits how often a check of the application's loops takes a pass over all objects."""
 
 from dataclasses import dataclass
 
@@ -7,14 +7,14 @@ _FIRST_CHECKS = 8
 
 @dataclass(slots=True)
 class CostlyCheck:
-    """A program keeps its structure. Until the check finds something, it therefore runs only on the
-    first occasions, and then at doubling intervals."""
+    """Schedules a check. A program keeps its structure, so until the check finds something, it runs
+    only on the first occasions, and then at doubling intervals."""
 
     has_found: bool = False
     _occasions: int = 0
 
-    def take_turn(self) -> bool:
-        """Count an occasion, and return True if the check should run on it."""
+    def should_run(self) -> bool:
+        """Count an occasion, and return True if the check is due."""
         self._occasions += 1
         count = self._occasions
         return self.has_found or count <= _FIRST_CHECKS or count.bit_count() == 1

@@ -1,7 +1,4 @@
-"""Observes the loops that a poll's list cannot see: over the consumer, and over a copy of the list.
-
-This module does no I/O.
-"""
+"""Observes the loops that a poll's list cannot see: over a copy, and over the consumer."""
 
 import gc
 import sys
@@ -12,12 +9,14 @@ from typing import Any
 
 from millstream._client.transaction_input import Activity
 from millstream._consumer.costly_check import CostlyCheck
-from millstream._consumer.virtual_loops import VirtualLoop, running_loops
+from millstream._consumer.virtual_loops import RunningLoop, VirtualLoop, enclosing_loops, loops_over
 from millstream._fetch.records import ConsumerRecord
 
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
 _ITERATOR_TYPE_IDS = frozenset(id(type(iter(collection))) for collection in _COLLECTIONS)
 _YOUNG_GENERATIONS = (0, 1)
+# A pair or a group of records shows its kind in its first elements.
+_FIRST_ELEMENTS = slice(4)
 _HAS_VIRTUAL_LOOPS = sys.version_info >= (3, 15)
 
 
@@ -65,9 +64,11 @@ class CopyLoopDetector:
         self._check = CostlyCheck()
         self._held: list[Iterator[object] | VirtualLoop] = []
         self._held_count: int | None = None
+        self._enclosing: list[RunningLoop] = []
 
     def hold_running(self, items: Iterable[object]) -> None:
         """Keep the iterators of the loops over these items, which a ``break`` would discard."""
+        self.release()
         identities = set(map(id, items))
         if not identities:
             return
@@ -78,21 +79,35 @@ class CopyLoopDetector:
                 break
         self._held_count = len(self._held)
         self._held += _virtual_loops(identities)
+        if _HAS_VIRTUAL_LOOPS and self._held:
+            self._enclosing = enclosing_loops()
+
+    def release(self) -> None:
+        """Forget the held loops, which keep the application's objects alive."""
+        self._held, self._enclosing = [], []
 
     def is_looping_over(self, items: Iterable[object]) -> bool:
         """True if a loop has yet to reach one of these items, or was left before it."""
         identities = set(map(id, items))
         # An inner loop may be left early, as long as another loop reaches its end.
-        are_unfinished = [_is_before(iterator, identities) for iterator in self._held]
-        self._held = []
-        if are_unfinished and all(are_unfinished):
+        are_unfinished = bool(self._held) and all(_is_before(one, identities) for one in self._held)
+        was_left = are_unfinished and not self._may_miss_outer_loop()
+        self.release()
+        if was_left:
             return True
-        if not self._check.take_turn():
+        if not self._check.should_run():
             return False
         loops = chain(_iterators([None]), _virtual_loops(identities))
         is_looping = any(_is_before(loop, identities) for loop in loops)
         self._check.has_found |= is_looping
         return is_looping
+
+    def _may_miss_outer_loop(self) -> bool:
+        """True if a loop that was not held may have done the work, around the held loops."""
+        ended = [loop for loop in self._enclosing if loop.has_ended()]
+        virtual = [held.loop for held in self._held if isinstance(held, VirtualLoop)]
+        # An iterator does not show its loop, so only the numbers can be compared.
+        return len(ended) > len(self._held) and ended[0] not in virtual
 
 
 def _iterators(generations: Iterable[int | None]) -> list[Any]:
@@ -108,12 +123,14 @@ def _virtual_loops(identities: set[int]) -> list[VirtualLoop]:
 
     def lists_in(generations: Iterable[int | None]) -> list[list[Any]]:
         lists = _objects({id(list)}, generations)
-        wanted = [elements for elements in lists if any(map(leads_to_item, elements[:4]))]
+        wanted = [
+            elements for elements in lists if any(map(leads_to_item, elements[_FIRST_ELEMENTS]))
+        ]
         lists.clear()  # It has found itself, and would keep the other lists in a reference cycle.
         return wanted
 
     searches = [partial(lists_in, _YOUNG_GENERATIONS), partial(lists_in, [None])]
-    loops = running_loops(leads_to_item, searches)
+    loops = loops_over(leads_to_item, searches)
     return [loop for loop in loops if _is_before(loop, identities)]
 
 
@@ -125,7 +142,7 @@ def _objects(type_ids: Set[int], generations: Iterable[int | None]) -> list[Any]
     fill = map(objects.extend, map(gc.get_objects, generations))
     select = compress(objects, map(type_ids.__contains__, map(id, map(type, objects))))
     clear = map(list.clear, [objects])
-    return list(filter(None, chain(fill, select, clear)))
+    return list(filter(None, chain(fill, select, clear)))  # The outer steps yield None.
 
 
 def _is_before(loop: Any, identities: set[int]) -> bool:
@@ -148,5 +165,5 @@ def _leads_to(value: Any, identities: set[int], depth: int = 2) -> bool:
     """True for an item itself, and for a pair or a group that contains an item."""
     if id(value) in identities:
         return True
-    parts = value[:4] if depth and type(value) in (list, tuple) else ()
+    parts = value[_FIRST_ELEMENTS] if depth and type(value) in (list, tuple) else ()
     return any(_leads_to(part, identities, depth - 1) for part in parts)

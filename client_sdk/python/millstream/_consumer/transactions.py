@@ -1,7 +1,7 @@
 """Decides whether a transaction may commit a consumer's offsets.
 
 A transaction must contain the output of exactly the records whose offsets it commits. This module
-detects the cases in which it would not, and does no I/O.
+detects the cases in which it would not.
 """
 
 from collections.abc import Mapping, Sequence
@@ -160,6 +160,7 @@ class TransactionOffsets:
         self.rewound, self.loop.current = False, None
         self.first_poll = self.first_poll or next_moment()
         self._settled.clear()
+        self._copy_loops.release()
 
     def take_abandoned(self) -> Sequence[Item]:
         """End the last poll, and return the items that the next poll must deliver again."""
@@ -344,6 +345,7 @@ class TransactionOffsets:
         self.progress, self._unclear, self._stalled_polls = None, "", 0
         self.loop.current = None
         self._explicit.clear()
+        self._copy_loops.release()
         partitions = self._partitions.values()
         has_records = any(partition.position != partition.processed for partition in partitions)
         self._conflict = ""

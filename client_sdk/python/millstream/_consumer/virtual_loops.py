@@ -5,129 +5,141 @@ loop's source names its variable, whose value shows how far the loop has come. T
 one of two ways:
 
     for record in ordered:          # The list is the value of a variable or an attribute.
-    for record in ranked(records):  # The list has the record, and belongs to no variable or object.
+    for record in ranked(records):  # The list contains the record, and nothing refers to the list.
 
-A call may also return a generator that skips elements. That generator has its list, so the loop is
-not reported. A correct program must never fail, so every doubt is resolved in that way.
+A call may also return a generator that skips elements. That generator refers to its list, so the
+loop is not reported. A correct program must never fail, so a doubtful loop counts as complete.
 """
 
 import ast
-import dis
 import gc
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import lru_cache
 from inspect import getattr_static
 from operator import is_
 from traceback import walk_stack
-from types import CodeType, FrameType
+from types import FrameType
 from typing import Any, NamedTuple
 
-from millstream._client.application_source import lines_of, parse_file_of
-from millstream._consumer.costly_check import CostlyCheck
+from millstream._consumer.loop_source import ForStatement, loops_around
 
 #: Returns lists of wanted elements, and keeps no reference to them.
 type ListSearch = Callable[[], list[list[Any]]]
 
 
-class _ForStatement(NamedTuple):
-    target: ast.expr
-    iterable: ast.expr
-    body: range
-    # The statements that enclose the loop, from its function or module inwards.
-    enclosing: list[ast.AST]
-    # The lines in which other code assigns to the loop's variables.
-    assignments: list[int]
-    # The search for a list without a name, which is futile if the loop is over an iterator.
-    search: CostlyCheck
+class RunningLoop(NamedTuple):
+    """A loop that was running when it was found. It keeps its callers' variables alive."""
 
-    def may_be_reassigned(self, frame: FrameType) -> bool:
-        """True if later code, or another run of the loop as in a retry, may have assigned to the
-        loop's variables by now. They then say nothing about its end."""
-        line = frame.f_lineno or 0
-        if line in self.body:
-            return False
-        # If the end of an enclosing block is committing, only the code in that block has run.
-        passed = self.enclosing
-        for depth, node in enumerate(self.enclosing):
-            if _is_with_header(node, line) and (frame.f_generator or frame in _running_frames()):
-                passed = self.enclosing[depth:]
-        end = getattr(passed[0], "end_lineno", sys.maxsize)
-        is_repeated = any(isinstance(node, ast.For | ast.AsyncFor | ast.While) for node in passed)
-        return is_repeated or any(self.body.stop <= later <= end for later in self.assignments)
+    frame: FrameType
+    lines: range
+
+    def current_line(self) -> int | None:
+        """Return the line that the loop's function has reached, or None if it has returned."""
+        is_running = self.frame.f_generator is not None or self.frame in _running_frames()
+        return self.frame.f_lineno if is_running else None
+
+    def has_ended(self) -> bool:
+        """True if the loop is complete or was left."""
+        return self.current_line() not in self.lines
+
+
+class _Candidate(NamedTuple):
+    """A list that could be a loop's list, and its elements when it was found."""
+
+    live: Sequence[Any]
+    elements: tuple[Any, ...]
+
+    def has_changed(self) -> bool:
+        return len(self.live) != len(self.elements) or not all(map(is_, self.live, self.elements))
 
 
 class VirtualLoop(NamedTuple):
-    """A loop that was running when it was found. It keeps its frame's variables alive."""
+    """A running loop over a list, whose progress is known."""
 
-    frame: FrameType
-    statement: _ForStatement
-    # Copies of the loop's list, and of any other list that could be the loop's list.
-    candidates: list[Sequence[Any]]
+    loop: RunningLoop
+    statement: ForStatement
+    candidates: list[_Candidate]
 
     def following(self) -> Sequence[Any]:
         """Return the element that comes next, or before which the loop was left, if there is
         certainly such an element."""
-        if self.statement.may_be_reassigned(self.frame):
+        line = self.loop.current_line()
+        is_reassigned = line not in self.loop.lines and self.statement.may_be_reassigned(line)
+        if is_reassigned or any(candidate.has_changed() for candidate in self.candidates):
             return ()
         target = self.statement.target
-        current = _value_of(target, self.frame)
-        rests = [_rest(elements, current, target) or () for elements in self.candidates]
+        current = _value_of(target, self.loop.frame)
+        rests = [_rest(one.elements, current, target) or () for one in self.candidates]
         return min(rests, key=len)[:1]
 
 
-def running_loops(
-    is_wanted: Callable[[Any], bool], searches: Sequence[ListSearch]
-) -> Iterator[VirtualLoop]:
-    """Yield the loops of all threads whose current element is wanted.
-
-    The cheapest search comes first, and the last search finds every list of wanted elements.
-    """
-    for frame in _running_frames():
-        for statement in _statements_around(frame.f_code, frame.f_lineno or 0):
-            if not is_wanted(_value_of(statement.target, frame)):
-                continue
-            # Only copies are kept, because a later search would take a kept list for a named list.
-            if candidates := list(map(tuple, _lists_of(statement, frame, searches))):
-                yield VirtualLoop(frame, statement, candidates)
-
-
-def _running_frames() -> list[FrameType]:
-    """Return the frames of all threads. This module's own frames would be in reference cycles."""
+def enclosing_loops() -> list[RunningLoop]:
+    """Return the application's loops that have led to this call, the outermost first."""
+    frames = _stack_of(sys._getframe(1))
     return [
-        frame
-        for top in sys._current_frames().values()
-        for frame, _ in walk_stack(top)
-        if frame.f_globals is not globals()
+        RunningLoop(frame, source.lines)
+        for frame in filter(_is_application, frames)
+        for source in loops_around(frame.f_code, frame.f_lineno or 0)
     ]
 
 
-def _lists_of(
-    statement: _ForStatement, frame: FrameType, searches: Sequence[ListSearch]
-) -> list[Sequence[Any]]:
-    """Return the lists that could be a running loop's list."""
-    target, iterable = statement.target, statement.iterable
+def loops_over(
+    is_wanted: Callable[[Any], bool], searches: Sequence[ListSearch]
+) -> list[VirtualLoop]:
+    """Return the loops of all threads whose current element is wanted.
+
+    The cheapest search comes first, and the last search finds every list of wanted elements. Outer
+    loops come first and refer to their lists, so no inner loop is assigned such a list.
+    """
+    found = []
+    for frame in filter(_is_application, _running_frames()):
+        if not any(map(is_wanted, list(frame.f_locals.values()))):
+            continue  # The source of an unrelated thread need not be read.
+        for lines, statement in loops_around(frame.f_code, frame.f_lineno or 0):
+            if statement is None or not is_wanted(_value_of(statement.target, frame)):
+                continue
+            if candidates := _candidates(statement, frame, searches):
+                found.append(VirtualLoop(RunningLoop(frame, lines), statement, candidates))
+    return found
+
+
+def _running_frames() -> list[FrameType]:
+    return [frame for top in sys._current_frames().values() for frame in _stack_of(top)]
+
+
+def _stack_of(top: FrameType) -> Iterator[FrameType]:
+    """Return a thread's frames, the outermost first. This module's own frames are left out, because
+    they would be in reference cycles."""
+    return reversed([frame for frame, _ in walk_stack(top) if frame.f_globals is not globals()])
+
+
+def _is_application(frame: FrameType) -> bool:
+    return not str(frame.f_globals.get("__name__")).startswith("millstream.")
+
+
+def _candidates(
+    statement: ForStatement, frame: FrameType, searches: Sequence[ListSearch]
+) -> list[_Candidate]:
+    target = statement.target
     current = _value_of(target, frame)
-    if isinstance(iterable, ast.Name | ast.Attribute):
-        return _containing([_value_of(iterable, frame)], current, target)
-    # A loop over ``parts(record)`` may yield the record, whose list belongs to an outer loop.
-    inputs = _names_in(iterable) - _names_in(target)
-    if any(frame.f_locals.get(name) is current for name in inputs):
-        return []
-    for search in searches if statement.search.take_turn() else ():
-        if found := _unnamed(tuple(_containing(search(), current, target))):
-            statement.search.has_found = True
-            return found
-    return []
+    lists: Sequence[Sequence[Any]] = ()
+    if isinstance(statement.iterable, ast.Name | ast.Attribute):
+        lists = _containing([_value_of(statement.iterable, frame)], current, target)
+    elif statement.list_check.should_run():
+        results = (_unnamed(_containing(search(), current, target)) for search in searches)
+        lists = next(filter(None, results), ())
+        statement.list_check.has_found |= bool(lists)
+    return [_Candidate(live, tuple(live)) for live in lists]
 
 
-def _containing(values: Iterable[Any], current: Any, target: ast.expr) -> list[Sequence[Any]]:
+def _containing(values: Iterable[Any], current: Any, target: ast.expr) -> tuple[Sequence[Any], ...]:
+    # Another thread may be changing a list, so a copy is read.
     sequences = (value for value in values if type(value) in (list, tuple))
-    return [elements for elements in sequences if _rest(elements, current, target) is not None]
+    return tuple(one for one in sequences if _rest(tuple(one), current, target) is not None)
 
 
 def _unnamed(lists: tuple[Sequence[Any], ...]) -> list[Sequence[Any]]:
-    """Leave out the lists that a variable or an object has. This takes a pass over all objects."""
+    """Return the lists to which only a stack refers. This takes a pass over all objects."""
     if not lists:
         return []
     frames = _running_frames()
@@ -140,7 +152,7 @@ def _unnamed(lists: tuple[Sequence[Any], ...]) -> list[Sequence[Any]]:
     return [elements for elements in lists if id(elements) not in named]
 
 
-def _rest(elements: Sequence[Any], current: Any, target: ast.expr) -> Sequence[Any] | None:
+def _rest(elements: tuple[Any, ...], current: Any, target: ast.expr) -> tuple[Any, ...] | None:
     """Return the elements after the current element, or None if it is not among them."""
     for index in reversed(range(len(elements))):
         if _is_bound_to(elements[index], current, target):
@@ -164,45 +176,3 @@ def _value_of(expression: ast.expr, frame: FrameType) -> Any:
         case ast.Tuple(elts=parts):
             return tuple(_value_of(part, frame) for part in parts)
     return None
-
-
-@lru_cache(maxsize=1024)
-def _statements_around(code: CodeType, line: int) -> list[_ForStatement]:
-    """Return the ``for`` statements around a line, unless their bodies assign to their targets."""
-    if dis.opmap["FOR_ITER"] not in code.co_code[::2]:
-        return []
-    scope: ast.AST = parse_file_of(code)
-    for node in ast.walk(scope):  # Inner functions come later.
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and line in lines_of(node.body):
-            scope = node
-    if getattr(scope, "name", "<module>") != code.co_name:  # such as a generator expression
-        return []
-    # Inner statements come later.
-    inner = (node for node in ast.walk(scope) if isinstance(node, ast.stmt) and node is not scope)
-    path: list[ast.AST] = [scope, *(node for node in inner if line in lines_of([node]))]
-    statements = []
-    for depth, node in enumerate(path):
-        if isinstance(node, ast.For) and line in (body := lines_of(node.body)):
-            lines = list(_assignment_lines(node.target, scope))
-            if not any(assignment in body for assignment in lines):
-                statements.append(
-                    _ForStatement(node.target, node.iter, body, path[:depth], lines, CostlyCheck())
-                )
-    return statements
-
-
-def _is_with_header(node: ast.AST, line: int) -> bool:
-    return isinstance(node, ast.With | ast.AsyncWith) and node.lineno <= line < node.body[0].lineno
-
-
-def _names_in(expression: ast.expr) -> set[str]:
-    return {node.id for node in ast.walk(expression) if isinstance(node, ast.Name)}
-
-
-def _assignment_lines(target: ast.expr, scope: ast.AST) -> Iterator[int]:
-    """Yield the lines in which other code assigns to a loop's variables."""
-    own, names = set(ast.walk(target)), _names_in(target)
-    for node in ast.walk(scope):
-        match node:
-            case ast.Name(ctx=ast.Store()) if node.id in names and node not in own:
-                yield node.lineno

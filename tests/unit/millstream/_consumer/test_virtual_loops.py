@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from millstream._consumer.virtual_loops import running_loops
+from millstream._consumer.virtual_loops import loops_over
 
 
 class Element:
@@ -21,7 +21,7 @@ def find():
     def search():
         return [one for one in gc.get_objects() if type(one) is list and any(map(is_wanted, one))]
 
-    return list(running_loops(is_wanted, [list, search]))  # The first search finds nothing.
+    return list(loops_over(is_wanted, [list, search]))  # The first search finds nothing.
 
 
 def named(elements, last):
@@ -43,9 +43,8 @@ def attribute_of_pairs(elements, last):
 
 def unnamed(elements, last):
     for element in [one for one in elements if one]:
-        loops = find()
         if element is last:
-            return loops
+            return find()
     raise AssertionError("the element is missing")
 
 
@@ -90,5 +89,5 @@ def test_the_search_for_a_list_becomes_rare_if_the_loop_is_over_an_iterator():
         return [elements]
 
     for element in iter(elements):
-        assert (list(running_loops(is_wanted, [search])), is_wanted(element)) == ([], True)
+        assert (list(loops_over(is_wanted, [search])), is_wanted(element)) == ([], True)
     assert len(searches) == 11  # the first eight, and the 16th, 32nd and 64th
