@@ -21,7 +21,7 @@ from millstream_server.broker.state.appends import Append
 from millstream_server.broker.state.record_times import InvalidTimestamp
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.sequence_gaps import (
-    PartitionName,
+    RequestedPartition,
     SequenceGaps,
     Sequences,
     sequences_of,
@@ -80,7 +80,7 @@ class _ProducedPartition(Struct):
 
     pending: _PendingKafkaProduce
     topic_id: bytes
-    name: PartitionName
+    name: RequestedPartition
     is_named_twice: bool
     records: memoryview | None
     result: produce.PartitionProduceResponse
@@ -137,7 +137,7 @@ class ProduceHandler:
         leaders = self._leaders
         parts = []
         is_coming = False
-        named: set[PartitionName] = set()
+        named: set[RequestedPartition] = set()
         topics: list[produce.TopicProduceResponse] = []
         pending.response.responses = topics
         for topic in request.topic_data:

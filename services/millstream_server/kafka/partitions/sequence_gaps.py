@@ -21,7 +21,7 @@ from millstream_protocol.kafka_error_codes import ErrorCode
 _SEQUENCES = Struct(">43xqhii")
 _PARTITIONS_MAX = 10_000
 # The topic's name or id, whichever the client sent, and the partition number.
-PartitionName = tuple[str | bytes, int]
+RequestedPartition = tuple[str | bytes, int]
 # A batch's producer id, producer epoch, first sequence number and record count.
 Sequences = tuple[int, int, int, int]
 
@@ -45,9 +45,9 @@ class SequenceGaps:
 
     def __init__(self) -> None:
         # The producer id, epoch and first sequence number of the batch after the rejected one.
-        self._gaps: dict[PartitionName, tuple[tuple[int, int, int], ServiceError]] = {}
+        self._gaps: dict[RequestedPartition, tuple[tuple[int, int, int], ServiceError]] = {}
 
-    def note(self, partition: PartitionName, batch: Sequences, refusal: ServiceError) -> None:
+    def note(self, partition: RequestedPartition, batch: Sequences, refusal: ServiceError) -> None:
         """Record that a batch was not stored, if its producer will retry it."""
         if not _is_retried(refusal):
             return
@@ -59,7 +59,7 @@ class SequenceGaps:
         reason = ServiceError(refusal.reason, refusal.message, indeterminate=False)
         self._gaps[partition] = (producer_id, epoch, following), reason
 
-    def take(self, partition: PartitionName, batch: Sequences) -> ServiceError | None:
+    def take(self, partition: RequestedPartition, batch: Sequences) -> ServiceError | None:
         """Return the error of the preceding batch if it was rejected. This clears the gap, unless
         the batch is further ahead: the batch in between may still be waiting for its validation."""
         gap = self._gaps.get(partition)
