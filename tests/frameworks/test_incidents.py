@@ -126,6 +126,7 @@ worker_prefetch_multiplier = 0
 # Each framework's recipes, of which the last has the command, and the files to add to them.
 FRAMEWORKS = {
     "FastAPI": (["FastAPI and uvicorn"], {"api.py": FASTAPI}),
+    "FastAPI-builtin": (["FastAPI and uvicorn"], {"api.py": FASTAPI}),
     "Django-runserver": (["Django"], DJANGO_FILES),
     "Django-gunicorn": (["Django", "gunicorn"], DJANGO_FILES),
     "Django-uvicorn": (["Django"], {**DJANGO_FILES, "shop/asgi.py": DJANGO_ASGI}),
@@ -178,6 +179,8 @@ def traced_command(project, programs, framework, port):
         "OTEL_LOGS_EXPORTER": "none",
         "OTEL_RESOURCE_ATTRIBUTES": "service.version=1.4.0",
     }
+    if framework == "FastAPI-builtin":  # FastAPI then creates the spans itself.
+        project.environment["OTEL_PYTHON_DISABLED_INSTRUMENTATIONS"] = "fastapi"
     if framework.startswith("Django"):
         project.environment["DJANGO_SETTINGS_MODULE"] = "shop.settings"
     options = f"--service_name shop --exporter_otlp_endpoint http://{project.address}"

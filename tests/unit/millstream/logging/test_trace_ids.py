@@ -77,8 +77,11 @@ def trace_id_of(record):
     return json.loads(JsonFormatter().format(record)).get("trace_id")
 
 
-def test_an_exception_keeps_the_trace_of_the_instrumentation_that_it_has_left():
-    record, trace_id = failure_in("opentelemetry.instrumentation.asgi")
+@pytest.mark.parametrize(
+    "module", ["opentelemetry.instrumentation.asgi", "fastapi.telemetry._asgi"]
+)
+def test_an_exception_keeps_the_trace_of_the_instrumentation_that_it_has_left(module):
+    record, trace_id = failure_in(module)
     assert trace_id_of(record) == trace_id
     assert trace_id_of(logging.makeLogRecord({})) is None
 

@@ -18,6 +18,8 @@ from typing import Any
 
 _TRACING = "opentelemetry.trace"
 _DJANGO_TRACING = "opentelemetry.instrumentation.django.middleware.otel_middleware"
+# The functions of these packages keep their span in the variable `span`.
+_INSTRUMENTATIONS = ("opentelemetry.instrumentation.", "fastapi.telemetry.")
 _SPAN_OF_REQUEST = "_millstream_span"
 # Flask's instrumentation leaves the span in the WSGI environment.
 _SPAN_OF_FLASK = "opentelemetry-flask.span_key"
@@ -75,7 +77,7 @@ def _possible_spans(record: logging.LogRecord) -> Iterator[Any]:
     if record.name in _ACCESS_LOGGERS:
         yield _span_of_response(record)
     for frame, _ in traceback.walk_tb(record.exc_info[2] if record.exc_info else None):
-        if frame.f_globals.get("__name__", "").startswith("opentelemetry.instrumentation."):
+        if frame.f_globals.get("__name__", "").startswith(_INSTRUMENTATIONS):
             yield frame.f_locals.get("span")
 
 
