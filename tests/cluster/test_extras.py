@@ -191,6 +191,10 @@ def test_the_extra_for_tests_has_every_package_that_a_test_imports():
     ] == []
 
 
+def test_time_zones_are_known_on_a_system_that_has_none(install):
+    install("")("import zoneinfo; zoneinfo.reset_tzpath([]); zoneinfo.ZoneInfo('Europe/Berlin')")
+
+
 @pytest.mark.full
 def test_the_sdk_needs_no_extra(install, servers):
     run = install("")
