@@ -4,6 +4,8 @@ import sys
 
 import pytest
 
+from tests.fakes.events import Events
+
 _EVENTS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"}
 _started = []
 
@@ -14,6 +16,8 @@ def _record(event, arguments):
 
 
 def pytest_collection_finish():
+    # All tests share one process of protoc, which would be blamed on the first test that needs it.
+    Events().orders("PROTOBUF")
     sys.addaudithook(_record)
 
 
