@@ -672,7 +672,8 @@ class _Schedule:
             for send in (*self.history.sends, *self._keyed.history.sends)
             if send.offset is not None and self._is_visible(send)
         ]
-        verdict = BackupVerdict(self._plan, sends, self._keyed, self._transactions.ledger, excuses)
+        ledger, scans_s = self._transactions.ledger, self._injector.erasures.scans_s
+        verdict = BackupVerdict(self._plan, sends, self._keyed, ledger, excuses, scans_s)
         self._report.violations += verdict.violations(self._points.committed.values())
 
     def _check_start_offsets(self, excuses: Excuses) -> None:

@@ -34,6 +34,8 @@ class Erasures:
         # By plan id: the secrets that were acknowledged before its scan, and the number of unclean
         # elections until then.
         self._planned: dict[bytes, tuple[set[bytes], int]] = {}
+        # When each scan that has led to a plan began and ended.
+        self.scans_s: list[tuple[float, float]] = []
         # The secrets of the complete erasures.
         self._erased: set[bytes] = set()
         # For each unclean election: the secrets that it brought back into a log.
@@ -74,10 +76,12 @@ class Erasures:
 
     async def _plan_and_confirm(self, stub: ErasureServiceStub) -> None:
         secrets, elections = self._world.secrets.acknowledged(), len(self._revived)
+        begun_s = self._world.loop.now
         call = stub.PlanErasure(
             pb.PlanErasureRequest(topics=["*"], query=ERASURE_QUERY), timeout=_SCAN_TIMEOUT_S
         )
         plan = [response async for response in call][-1].plan
+        self.scans_s.append((begun_s, self._world.loop.now))
         topics = sorted(plan.record_counts)
         selected = {one for one, topic in secrets.items() if topic in topics}
         self._planned[plan.plan_id] = selected, elections

@@ -28,6 +28,8 @@ class BackupVerdict:
     keyed: KeyedSends
     ledger: Ledger
     excuses: Excuses
+    # When the scans of erasures began and ended.
+    scans_s: Sequence[tuple[float, float]]
 
     def violations(self, points: Collection[Point]) -> Found:
         """Yield long gaps between points, and the violations of the first point that has any."""
@@ -36,7 +38,7 @@ class BackupVerdict:
             found = [
                 *self._has_acknowledged(point),
                 *self._has_whole_transactions(point),
-                *self._keeps_deleted(previous.backup, point.backup),
+                *self._keeps_deleted(previous.backup, point.backup, points),
             ]
             for name, text in found:
                 yield name, f"point {point.backup.sequence} of {point.begun_s:.3f} s: {text}"
@@ -108,7 +110,7 @@ class BackupVerdict:
                         text = f"{write.name} at {write.acknowledged_at} of {write.place}"
                         yield "backup-splits-transaction", f"it has {present}, but not {text}"
 
-    def _keeps_deleted(self, previous: Backup, backup: Backup) -> Found:
+    def _keeps_deleted(self, previous: Backup, backup: Backup, points: Iterable[Point]) -> Found:
         compacted = {"__consumer_offsets", *(one.name for one in self.plan.topics if one.compacted)}
         for key, old in previous.logs.items():
             place, new = (old.topic, key[1]), backup.logs.get(key, _NOT_COPIED)
@@ -117,8 +119,23 @@ class BackupVerdict:
             for offset, record in old.records.items():
                 is_deleted = new is _NOT_COPIED or offset < new.offsets.start
                 may_be_gone = is_secret(record.value) or (is_deleted and self.plan.backup.expires)
-                if new.records.get(offset) != record and not may_be_gone:
+                if new.records.get(offset) == record or may_be_gone:
+                    continue
+                added_by = next(
+                    point
+                    for point in points
+                    if offset in point.backup.logs.get(key, _NOT_COPIED).records
+                )
+                if not (is_deleted and self._overlaps_scan(added_by)):
                     yield "backup-dropped-record", f"{place} had {record!r:.120}"
+
+    def _overlaps_scan(self, point: Point) -> bool:
+        """An erasure drops the deleted records that its scan cannot read, which includes the
+        records that only an unfinished round has."""
+        return any(
+            begun_s < point.committed_s and point.begun_s < ended_s
+            for begun_s, ended_s in self.scans_s
+        )
 
 
 def _may_be_committed(transaction: Transaction, now_s: float) -> bool:
