@@ -32,8 +32,7 @@ class ForStatement(NamedTuple):
         # If the end of an enclosing block is committing, only the code in that block has run.
         executed = self.enclosing
         for depth, node in enumerate(self.enclosing):
-            is_block = isinstance(node, ast.With | ast.AsyncWith)
-            if is_block and current_line in range(node.lineno, node.body[0].lineno):
+            if current_line in _header_of_with(node):
                 executed = self.enclosing[depth:]
         end = getattr(executed[0], "end_lineno", sys.maxsize)
         may_repeat = any(isinstance(node, ast.For | ast.AsyncFor | ast.While) for node in executed)
@@ -73,6 +72,12 @@ def loops_around(code: CodeType, line: int) -> list[LoopSource]:
             loops.append(LoopSource(lines_of(node.body), _statement(node, enclosing.copy())))
         enclosing.append(node)
     return loops
+
+
+def _header_of_with(node: ast.AST) -> range:
+    if isinstance(node, ast.With | ast.AsyncWith):
+        return range(node.lineno, node.body[0].lineno)
+    return range(0)
 
 
 def _has_loop(code: CodeType) -> bool:
