@@ -61,10 +61,14 @@ class SegmentList:
     def roll(self) -> None:
         """Roll the active segment: begin a new one at its end offset.
 
-        Nothing is synced here. ``sync`` does that before the synced end offset passes the new base
-        offset (invariant 15). Raises OSError, in which case the old segment stays active.
+        No record is synced here. ``sync`` does that before the synced end offset passes the new
+        base offset (invariant 15). Raises OSError, in which case the old segment stays active.
         """
         old = self.active
+        if self._entries_dirty and len(self.all) == 1:
+            # A new log has no checkpoint. If a power failure kept only the name of its second
+            # segment, recovery would take the first segment's records for deleted records.
+            self._files.sync_directory(self._folder)
         new = Segment(self._files, self._folder, SegmentName(old.tail.next_offset))
         old.store.release_reserve()
         try:

@@ -95,6 +95,20 @@ def test_page_cache_mode_keeps_a_prefix() -> None:
         assert found == written[: len(found)], seed
 
 
+def test_a_new_log_that_has_rolled_without_a_sync_still_starts_at_its_first_offset() -> None:
+    """A replica that started at its second segment would never fetch the earlier records."""
+    config = LogConfig(preallocate_bytes=0, segment_bytes=6000, flush_mode=FlushMode.PAGE_CACHE)
+    appender = Appender(config=config, recovery_point_bytes=10**9)
+    appender.submit(make_batch((b"a" * 5000,)))
+    appender.submit(make_batch((b"b" * 5000,)))
+    assert appender.log.written_end_offset == 2
+    for seed in range(60):
+        files = appender.files.copy()
+        files.power_loss(Random(seed), keep=0.6)
+        log = Appender(files, config=config).log
+        assert (log.start_offset, log.failure) == (0, None), seed
+
+
 def test_page_cache_mode_keeps_every_acknowledged_marker_and_its_records() -> None:
     config = LogConfig(preallocate_bytes=0, segment_bytes=3000, flush_mode=FlushMode.PAGE_CACHE)
     for seed in range(40):
