@@ -22,7 +22,7 @@ from tests.simulation.world.consumers.moves import Moves
 from tests.simulation.world.consumers.processing import ProcessCall
 from tests.simulation.world.consumers.reads import Offsets, Reads
 from tests.simulation.world.group_history import Place
-from tests.simulation.world.plan import ConsumerPlan
+from tests.simulation.world.plan import SLOW_SYNC_S, ConsumerPlan
 from tests.simulation.world.process import Process
 from tests.simulation.world.world import World
 
@@ -77,10 +77,6 @@ class RandomProgram:
         self._commit_share = random.choice((0.0, 0.0, 0.2) if plan.auto_commit else (0.2, 0.7))
         self._has_failed = False
         self._revoked_at_s = 0.0
-        self._has_pattern = False
-        # Until this time, the session may expire although no fault has occurred.
-        self._rejoining_until_s = 0.0
-        self._automatic_due: list[DueCommit] = []
         # The commits that revocations have made due, each with its deadline.
         self._due_at_revocations: list[tuple[float, DueCommit]] = []
         self.last_error = ""
@@ -169,11 +165,11 @@ class RandomProgram:
         return [] if self._is_hasty else self._expect_processed(places, reason)
 
     def _expect_processed(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
-        if self._world.loop.now < self._rejoining_until_s:
-            return []
-        expected = self._account.expect_processed(places, reason)
-        self._automatic_due = [due for due in self._automatic_due + expected if not due.is_met]
-        return expected
+        """On a slow disk, a join or a commit can outlast a very short session. The member then
+        loses its partitions although no fault has occurred."""
+        is_short = self._account.is_member and self._plan.session_timeout_ms < _COMMIT_S * 1000
+        is_slow = any(broker.speed.work_s == SLOW_SYNC_S for broker in self._world.brokers)
+        return [] if is_short and is_slow else self._account.expect_processed(places, reason)
 
     def _revoking(self, places: list[TopicPartition]) -> None:
         self._revoked_at_s = self._world.loop.now
@@ -282,22 +278,10 @@ class RandomProgram:
             account.revoked([place for place in account.places if place not in places])
             account.assigned([place for place in places if place not in account.places])
         elif places is self._places and self._chance(0.3):
-            self._note_subscription(has_pattern=True)
             consumer.subscribe(pattern="topic.*", listener=self._listener)
         else:
             topics = sorted({place.topic for place in places})
-            self._note_subscription(has_pattern=False)
             consumer.subscribe(topics, listener=self._listener)
-
-    def _note_subscription(self, *, has_pattern: bool) -> None:
-        """A member joins again to change its pattern, and sends no heartbeat meanwhile. A join is
-        stored like a commit, so on a slow disk it can outlast a very short session."""
-        session_s = self._plan.session_timeout_ms / 1000
-        if has_pattern != self._has_pattern and session_s < _COMMIT_S:
-            self._rejoining_until_s = self._world.loop.now + session_s
-            for due in self._automatic_due:
-                self._account.ledger.waive(due)
-        self._has_pattern = has_pattern
 
     async def _unsubscribe(self) -> None:
         self._world.count("program_unsubscribes")
