@@ -54,6 +54,8 @@ _UNAIDED_S = 30.0
 _STEP_S = 0.25
 # Longer than any transaction timeout, with the failover of its coordinator.
 _STABLE_S = 40.0
+# If a slow disk has all leaders, a transaction takes three seconds, and many time out or roll back.
+_PROCESSING_S = 200.0
 # An erasure may watch the archive for two minutes before it deletes objects.
 _ERASURE_S = 200.0
 # A slow disk may have to seal a hundred segments, at two seconds each.
@@ -453,7 +455,7 @@ class _Schedule:
             )
             topics = self._plan.topics[: 1 if programs is transactions.producers else None]
             self._until(partial(self._is_stable, topics), _STABLE_S, "stable-offset-stuck")
-            self._until(self._all_processed, _STABLE_S, "processors-stuck")
+            self._until(self._all_processed, _PROCESSING_S, "processors-stuck")
         self._until(self._settled, _DRAIN_S, "not-settled")
 
     def _finish_queue(self) -> None:
