@@ -9,7 +9,13 @@ from typing import Any
 
 from millstream._client.transaction_input import Activity
 from millstream._consumer.costly_check import CostlyCheck
-from millstream._consumer.virtual_loops import RunningLoop, VirtualLoop, enclosing_loops, loops_over
+from millstream._consumer.virtual_loops import (
+    RunningLoop,
+    VirtualLoop,
+    enclosing_loops,
+    ended_among,
+    loops_over,
+)
 from millstream._fetch.records import ConsumerRecord
 
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
@@ -104,13 +110,13 @@ class CopyLoopDetector:
 
     def _may_miss_outer_loop(self) -> bool:
         """True if a loop that was not held may have done the work, around the held loops."""
-        ended = [loop for loop in self._enclosing if loop.has_ended()]
+        ended = ended_among(self._enclosing)
         virtual = [held.loop for held in self._held if isinstance(held, VirtualLoop)]
         # An iterator does not show its loop, so only the numbers can be compared.
         return len(ended) > len(self._held) and ended[0] not in virtual
 
 
-def _iterators(generations: Iterable[int | None]) -> list[Any]:
+def _iterators(generations: Iterable[int | None]) -> tuple[Any, ...]:
     """Return the iterators over built-in collections in some of the collector's generations."""
     return _objects(_ITERATOR_TYPE_IDS, generations)
 
@@ -123,18 +129,14 @@ def _virtual_loops(identities: set[int]) -> list[VirtualLoop]:
 
     def lists_in(generations: Iterable[int | None]) -> list[list[Any]]:
         lists = _objects({id(list)}, generations)
-        wanted = [
-            elements for elements in lists if any(map(leads_to_item, elements[_FIRST_ELEMENTS]))
-        ]
-        lists.clear()  # It has found itself, and would keep the other lists in a reference cycle.
-        return wanted
+        return [one for one in lists if any(map(leads_to_item, one[_FIRST_ELEMENTS]))]
 
     searches = [partial(lists_in, _YOUNG_GENERATIONS), partial(lists_in, [None])]
     loops = loops_over(leads_to_item, searches)
     return [loop for loop in loops if _is_before(loop, identities)]
 
 
-def _objects(type_ids: Set[int], generations: Iterable[int | None]) -> list[Any]:
+def _objects(type_ids: Set[int], generations: Iterable[int | None]) -> tuple[Any, ...]:
     """Return the objects of some types, except for empty collections."""
     # The three steps are lazy, so that no Python code runs while the list has the objects. Another
     # thread would fail to finish a tuple that the list refers to.
@@ -142,7 +144,8 @@ def _objects(type_ids: Set[int], generations: Iterable[int | None]) -> list[Any]
     fill = map(objects.extend, map(gc.get_objects, generations))
     select = compress(objects, map(type_ids.__contains__, map(id, map(type, objects))))
     clear = map(list.clear, [objects])
-    return list(filter(None, chain(fill, select, clear)))  # The outer steps yield None.
+    # The outer steps yield None. Unlike a list, the tuple cannot be among the objects.
+    return tuple(filter(None, chain(fill, select, clear)))
 
 
 def _is_before(loop: Any, identities: set[int]) -> bool:

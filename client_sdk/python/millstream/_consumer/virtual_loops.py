@@ -5,7 +5,7 @@ loop's source names its variable, whose value shows how far the loop has come. T
 one of two ways:
 
     for record in ordered:          # The list is the value of a variable or an attribute.
-    for record in ranked(records):  # The list contains the record, and nothing refers to the list.
+    for record in groups[key]:      # The list contains the record, and a stack refers to the list.
 
 A call may also return a generator that skips elements. That generator refers to its list, so the
 loop is not reported. A correct program must never fail, so a doubtful loop counts as complete.
@@ -14,11 +14,12 @@ loop is not reported. A correct program must never fail, so a doubtful loop coun
 import ast
 import gc
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from inspect import getattr_static
 from operator import is_
 from traceback import walk_stack
-from types import FrameType
+from types import FrameType, GeneratorType
 from typing import Any, NamedTuple
 
 from millstream._consumer.loop_source import ForStatement, loops_around
@@ -33,14 +34,10 @@ class RunningLoop(NamedTuple):
     frame: FrameType
     lines: range
 
-    def current_line(self) -> int | None:
+    def current_line(self, running: Container[FrameType]) -> int | None:
         """Return the line that the loop's function has reached, or None if it has returned."""
-        is_running = self.frame.f_generator is not None or self.frame in _running_frames()
+        is_running = self.frame.f_generator is not None or self.frame in running
         return self.frame.f_lineno if is_running else None
-
-    def has_ended(self) -> bool:
-        """True if the loop is complete or was left."""
-        return self.current_line() not in self.lines
 
 
 class _Candidate(NamedTuple):
@@ -63,7 +60,7 @@ class VirtualLoop(NamedTuple):
     def following(self) -> Sequence[Any]:
         """Return the element that comes next, or before which the loop was left, if there is
         certainly such an element."""
-        line = self.loop.current_line()
+        line = self.loop.current_line(_running_frames())
         is_reassigned = line not in self.loop.lines and self.statement.may_be_reassigned(line)
         if is_reassigned or any(candidate.has_changed() for candidate in self.candidates):
             return ()
@@ -83,13 +80,19 @@ def enclosing_loops() -> list[RunningLoop]:
     ]
 
 
+def ended_among(loops: Iterable[RunningLoop]) -> list[RunningLoop]:
+    """Return the loops that are complete or were left."""
+    running = _running_frames()
+    return [loop for loop in loops if loop.current_line(running) not in loop.lines]
+
+
 def loops_over(
     is_wanted: Callable[[Any], bool], searches: Sequence[ListSearch]
 ) -> list[VirtualLoop]:
     """Return the loops of all threads whose current element is wanted.
 
     The cheapest search comes first, and the last search finds every list of wanted elements. Outer
-    loops come first and refer to their lists, so no inner loop is assigned such a list.
+    loops come first and claim their lists, so no inner loop is assigned such a list.
     """
     found = []
     for frame in filter(_is_application, _running_frames()):
@@ -126,7 +129,7 @@ def _candidates(
     if isinstance(statement.iterable, ast.Name | ast.Attribute):
         lists = _containing([_value_of(statement.iterable, frame)], current, target)
     elif statement.list_check.should_run():
-        results = (_unnamed(_containing(search(), current, target)) for search in searches)
+        results = (_on_a_stack(_containing(search(), current, target)) for search in searches)
         lists = next(filter(None, results), ())
         statement.list_check.has_found |= bool(lists)
     return [_Candidate(live, tuple(live)) for live in lists]
@@ -138,18 +141,27 @@ def _containing(values: Iterable[Any], current: Any, target: ast.expr) -> tuple[
     return tuple(one for one in sequences if _rest(tuple(one), current, target) is not None)
 
 
-def _unnamed(lists: tuple[Sequence[Any], ...]) -> list[Sequence[Any]]:
-    """Return the lists to which only a stack refers. This takes a pass over all objects."""
+def _on_a_stack(lists: tuple[Sequence[Any], ...]) -> list[Sequence[Any]]:
+    """Return the lists that have more references than their owners hold, and that no variable,
+    generator or other loop claims. This takes a pass over all objects."""
     if not lists:
         return []
+    # The tuple and the call each add a reference.
+    counts = [count - 2 for count in list(map(sys.getrefcount, lists))]
     frames = _running_frames()
     # A running generator or coroutine refers to its frame's stack.
     ignored = {id(lists), *(id(frame.f_generator) for frame in frames)}
     owners = [owner for owner in gc.get_referrers(*lists) if id(owner) not in ignored]
-    named = set(map(id, gc.get_referents(*owners)))
+    owned = Counter(map(id, gc.get_referents(*owners)))
+    claimants = [owner for owner in owners if type(owner) in (GeneratorType, _Candidate)]
+    claimed = set(map(id, gc.get_referents(*claimants)))
     for frame in frames:
-        named.update(map(id, list(frame.f_locals.values())))
-    return [elements for elements in lists if id(elements) not in named]
+        claimed.update(map(id, list(frame.f_locals.values())))
+    return [
+        elements
+        for elements, count in zip(lists, counts, strict=True)
+        if count > owned[id(elements)] and id(elements) not in claimed
+    ]
 
 
 def _rest(elements: tuple[Any, ...], current: Any, target: ast.expr) -> tuple[Any, ...] | None:

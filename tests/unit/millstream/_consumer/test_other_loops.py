@@ -130,10 +130,35 @@ def shares_the_variable(records, send):
     choose()
 
 
+class Batch:
+    def __init__(self, records):
+        self.records = sorted(records)
+
+    def pending(self):
+        return self.records
+
+    def even(self):
+        for record in self.records:
+            if record.offset % 2 == 0:
+                yield record
+
+    def send_even(self, send):
+        for record in self.even():
+            send(record)
+        return []
+
+
+def skips_while_the_list_is_an_operand(records, send):
+    batch = Batch(records)
+    batch.records += batch.send_even(send)
+    for record in batch.records[1::2]:
+        send(record)
+
+
 COMPLETE = [defers_a_record, reorders_the_rest, sends_each_group_once, returns_from_a_retry]
 COMPLETE += [joins_in_a_comprehension, joins_in_a_generator_expression, joins_a_dictionarys_list]
 COMPLETE += [joins_and_reuses_the_variable, joins_without_source]
-COMPLETE += [captures_the_variable, shares_the_variable]
+COMPLETE += [captures_the_variable, shares_the_variable, skips_while_the_list_is_an_operand]
 
 
 @pytest.mark.parametrize("program", COMPLETE)
@@ -164,9 +189,27 @@ def breaks_around_a_join(records, send):
             break
 
 
-@pytest.mark.parametrize(
-    "program", [returns_early, breaks_around_another_loop, breaks_around_a_join]
-)
+def leaves_a_dictionarys_list(records, send):
+    by_topic = {"orders": sorted(records)}
+    for record in by_topic["orders"]:
+        send(record)
+        if record.offset == 2:
+            break
+
+
+def leaves_a_methods_list(records, send):
+    batch = Batch(records)
+    for record in batch.pending():
+        send(record)
+        if record.offset == 2:
+            break
+
+
+UNFINISHED = [returns_early, breaks_around_another_loop, breaks_around_a_join]
+UNFINISHED += [leaves_a_dictionarys_list, leaves_a_methods_list]
+
+
+@pytest.mark.parametrize("program", UNFINISHED)
 def test_a_program_that_leaves_its_loop_early_may_not_commit(program):
     assert run(program) == (True, [0, 1, 2])
 
