@@ -1,6 +1,7 @@
 """An exception fails the span of the record that has caused it, and of no other record."""
 
 import asyncio
+import gc
 import json
 import pickle
 import subprocess
@@ -12,7 +13,7 @@ import uvloop
 
 from millstream import AsyncConsumer, InvalidRequestError, RetryJob
 from millstream.compat import confluent
-from millstream.opentelemetry import processing
+from millstream.opentelemetry import _blame, processing
 from tests.cluster.instrumentor.traced import current_id, ids, parent_ids
 from tests.waiting import LIMIT_S
 
@@ -217,6 +218,25 @@ def test_no_trace_function_remains_if_native_code_takes_the_exception(traced):
     with pytest.raises(KeyError):
         uvloop.run(main())
     assert failures(traced) == [(1, "KeyError")]
+
+
+def test_the_spans_of_failed_tasks_end_although_their_consumers_are_collected(traced, monkeypatch):
+    async def fail_in_a_task():
+        consumer = traced.consumer(AsyncConsumer)
+        await asyncio.wait([task := asyncio.create_task(async_for_loop(consumer))])
+        for _ in range(100):
+            await asyncio.sleep(0)
+        assert isinstance(task.exception(), KeyError)
+
+    monkeypatch.setattr(_blame, "_ORPHANS_MAX", 1)
+    monkeypatch.setattr(_blame, "_escaped", {})
+    traced.send("a", "b")
+    for _ in range(4):
+        uvloop.run(fail_in_a_task())
+        gc.collect()
+    offsets = [span.attributes["messaging.millstream.offset"] for span in traced.spans("process")]
+    # The last two records wait for an exception that ends the program.
+    assert (offsets.count(1), len(_blame._escaped)) == (2, 2)
 
 
 async def test_a_timeout_around_an_async_loop_fails_no_record(traced):

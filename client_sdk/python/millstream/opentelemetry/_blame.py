@@ -9,10 +9,9 @@ import atexit
 import sys
 import threading
 import time
-from collections import deque
 from functools import cache
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, ref
 
 from opentelemetry import context, trace
 from opentelemetry.trace import Span
@@ -28,6 +27,9 @@ from millstream.opentelemetry._frames import (
 from millstream.opentelemetry._processing import is_reported, start_processing
 from millstream.opentelemetry._unwinding import watch_unwinding
 
+# This many records may outlive their consumers. The limit only bounds the memory.
+_ORPHANS_MAX = 100
+
 
 class OpenRecord:
     """A delivered record. One without a span gets a span only if it fails."""
@@ -40,6 +42,7 @@ class OpenRecord:
         start_ns: int | None = None,
     ) -> None:
         self._record, self._group = record, consumer._group_id
+        self._consumer = ref(consumer)
         self._span, self._context = span, context.get_current()
         self._start_ns = start_ns or time.time_ns()
         self._end_ns: int | None = None
@@ -56,6 +59,7 @@ class OpenRecord:
             self._span.end(self._end_ns)
 
     def _close(self) -> bool:
+        _escaped.pop(self, None)
         return self._siblings.pop(self, False) is None
 
     def left(self) -> None:
@@ -69,10 +73,13 @@ class OpenRecord:
 
     def _unwound(self, error: BaseException | None, may_appear: bool) -> None:
         self.blame(error)
-        if may_appear:
-            _escaped.append(self)
-        else:
+        if not may_appear:
             self.end()
+        elif self in self._siblings:
+            _escaped[self] = None
+            orphans = [record for record in list(_escaped) if record._consumer() is None]
+            for record in orphans[:-_ORPHANS_MAX]:
+                record.end()
 
     def blame(self, visible: BaseException | None) -> None:
         """Fail the record if this exception, or one that it has replaced, belongs to it."""
@@ -105,9 +112,9 @@ class OpenRecord:
 
 # The open records of each consumer.
 _open: WeakKeyDictionary[Any, dict[OpenRecord, None]] = WeakKeyDictionary()
-# The latest records whose exceptions have left a task. Their consumers may be collected before such
-# an exception ends the program. The number is arbitrary.
-_escaped: deque[OpenRecord] = deque(maxlen=16)
+# The open records whose exceptions have left a task, the oldest first. Their consumers may be
+# collected before such an exception ends the program.
+_escaped: dict[OpenRecord, None] = {}
 
 
 def settle(consumer: Any, error: BaseException | None) -> None:
