@@ -1,9 +1,14 @@
-"""Reads the loops in the application's source, which its bytecode does not show reliably."""
+"""Distinguishes the application's code from the SDK's, and reads the application's source."""
 
 import ast
 import linecache
 from collections.abc import Sequence
-from types import CodeType
+from types import CodeType, FrameType
+
+
+def is_sdk_frame(frame: FrameType) -> bool:
+    """True if a frame runs the SDK's own code."""
+    return str(frame.f_globals.get("__name__")).startswith("millstream.")
 
 
 def parse_file_of(code: CodeType) -> ast.Module:

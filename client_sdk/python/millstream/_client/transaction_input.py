@@ -26,6 +26,8 @@ class Activity:
     begun_at: int = 0
     # The number of loops that have begun over the lists of all polls.
     loop_count: int = 0
+    # Called when the application has begun a transaction.
+    on_begin: Callable[[], None] | None = None
     # Called once, when the application next sends output.
     on_output: Callable[[], None] | None = None
 

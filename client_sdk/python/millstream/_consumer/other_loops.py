@@ -2,20 +2,13 @@
 
 import gc
 import sys
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain, compress
 from typing import Any
 
 from millstream._client.transaction_input import Activity
-from millstream._consumer.costly_check import CostlyCheck
-from millstream._consumer.virtual_loops import (
-    RunningLoop,
-    VirtualLoop,
-    enclosing_loops,
-    ended_among,
-    loops_over,
-)
+from millstream._consumer.virtual_loops import VirtualLoops
 from millstream._fetch.records import ConsumerRecord
 
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
@@ -23,7 +16,7 @@ _ITERATOR_TYPE_IDS = frozenset(id(type(iter(collection))) for collection in _COL
 _YOUNG_GENERATIONS = (0, 1)
 # A pair or a group of records shows its kind in its first elements.
 _FIRST_ELEMENTS = slice(4)
-_HAS_VIRTUAL_LOOPS = sys.version_info >= (3, 15)
+_FIRST_CHECKS = 8
 
 
 class ConsumerLoop:
@@ -62,19 +55,32 @@ class CopyLoopDetector:
 
     Such a program makes the same calls as a correct program until its first commit. The only
     evidence is the loop's iterator. At a poll's first output, that is normally a young object, and
-    cheap to find. Otherwise, finding it takes a pass over all objects. A loop over a list has no
-    iterator in Python 3.15, so ``virtual_loops`` stands in for it.
+    cheap to find. Otherwise, finding it takes a pass over all objects. A program keeps its
+    structure, so only the first polls get that pass, and later ones at doubling intervals.
+
+    A loop over a list has no iterator in Python 3.15, so ``VirtualLoops`` stands in for it.
     """
 
     def __init__(self) -> None:
-        self._check = CostlyCheck()
-        self._held: list[Iterator[object] | VirtualLoop] = []
+        self._polls = 0
+        self._has_found = False
+        self._held: list[Iterator[object]] = []
         self._held_count: int | None = None
-        self._enclosing: list[RunningLoop] = []
+        self._virtual = VirtualLoops() if sys.version_info >= (3, 15) else None
+
+    def note_poll(self) -> None:
+        """Note that a poll is returning items."""
+        if self._virtual is not None:
+            self._virtual.note_poll()
+
+    def note_block(self, items: Callable[[], Iterable[object]]) -> None:
+        """Note that the caller begins a transaction, perhaps within a loop over these items."""
+        if self._virtual is not None:
+            identities = set(map(id, items()))
+            self._virtual.note_block(partial(_count, identities=identities), len(identities))
 
     def hold_running(self, items: Iterable[object]) -> None:
         """Keep the iterators of the loops over these items, which a ``break`` would discard."""
-        self.release()
         identities = set(map(id, items))
         if not identities:
             return
@@ -84,84 +90,60 @@ class CopyLoopDetector:
             if self._held_count is not None and len(self._held) >= self._held_count:
                 break
         self._held_count = len(self._held)
-        self._held += _virtual_loops(identities)
-        if _HAS_VIRTUAL_LOOPS and self._held:
-            self._enclosing = enclosing_loops()
+        if self._virtual is not None:
+            self._virtual.note_output(partial(_count, identities=identities), len(identities))
 
     def release(self) -> None:
         """Forget the held loops, which keep the application's objects alive."""
-        self._held, self._enclosing = [], []
+        self._held = []
+        if self._virtual is not None:
+            self._virtual.release()
 
     def is_looping_over(self, items: Iterable[object]) -> bool:
         """True if a loop has yet to reach one of these items, or was left before it."""
         identities = set(map(id, items))
-        # An inner loop may be left early, as long as another loop reaches its end.
-        are_unfinished = bool(self._held) and all(_is_before(one, identities) for one in self._held)
-        was_left = are_unfinished and not self._may_miss_outer_loop()
+        is_unfinished = self._is_held_loop_unfinished(identities)
         self.release()
-        if was_left:
+        if is_unfinished:
             return True
-        if not self._check.should_run():
+        self._polls += 1
+        if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
             return False
-        loops = chain(_iterators([None]), _virtual_loops(identities))
-        is_looping = any(_is_before(loop, identities) for loop in loops)
-        self._check.has_found |= is_looping
+        is_looping = any(_is_before(iterator, identities) for iterator in _iterators([None]))
+        self._has_found |= is_looping
         return is_looping
 
-    def _may_miss_outer_loop(self) -> bool:
-        """True if a loop that was not held may have done the work, around the held loops."""
-        ended = ended_among(self._enclosing)
-        virtual = [held.loop for held in self._held if isinstance(held, VirtualLoop)]
-        # An iterator does not show its loop, so only the numbers can be compared.
-        return len(ended) > len(self._held) and ended[0] not in virtual
+    def _is_held_loop_unfinished(self, identities: set[int]) -> bool:
+        # An inner loop may be left early, as long as another loop reaches its end.
+        are_unfinished = all(_is_before(iterator, identities) for iterator in self._held)
+        if self._virtual is None:
+            return are_unfinished and bool(self._held)
+        return self._virtual.is_unfinished_around_block() or (
+            are_unfinished
+            and self._virtual.is_unfinished_in_block(has_unfinished_iterator=bool(self._held))
+        )
 
 
-def _iterators(generations: Iterable[int | None]) -> tuple[Any, ...]:
+def _iterators(generations: Iterable[int | None]) -> list[Any]:
     """Return the iterators over built-in collections in some of the collector's generations."""
-    return _objects(_ITERATOR_TYPE_IDS, generations)
-
-
-def _virtual_loops(identities: set[int]) -> list[VirtualLoop]:
-    """Return the loops without an iterator that have yet to reach one of the items."""
-    if not _HAS_VIRTUAL_LOOPS:
-        return []
-    leads_to_item = partial(_leads_to, identities=identities)
-
-    def lists_in(generations: Iterable[int | None]) -> list[list[Any]]:
-        lists = _objects({id(list)}, generations)
-        return [one for one in lists if any(map(leads_to_item, one[_FIRST_ELEMENTS]))]
-
-    searches = [partial(lists_in, _YOUNG_GENERATIONS), partial(lists_in, [None])]
-    loops = loops_over(leads_to_item, searches)
-    return [loop for loop in loops if _is_before(loop, identities)]
-
-
-def _objects(type_ids: Set[int], generations: Iterable[int | None]) -> tuple[Any, ...]:
-    """Return the objects of some types, except for empty collections."""
     # The three steps are lazy, so that no Python code runs while the list has the objects. Another
     # thread would fail to finish a tuple that the list refers to.
     objects: list[Any] = []
     fill = map(objects.extend, map(gc.get_objects, generations))
-    select = compress(objects, map(type_ids.__contains__, map(id, map(type, objects))))
+    select = compress(objects, map(_ITERATOR_TYPE_IDS.__contains__, map(id, map(type, objects))))
     clear = map(list.clear, [objects])
-    # The outer steps yield None. Unlike a list, the tuple cannot be among the objects.
-    return tuple(filter(None, chain(fill, select, clear)))
+    return list(filter(None, chain(fill, select, clear)))
 
 
-def _is_before(loop: Any, identities: set[int]) -> bool:
-    """True if the next value of an iterator or a virtual loop leads to an item."""
-    following = loop.following() if isinstance(loop, VirtualLoop) else _following(loop)
-    return any(_leads_to(value, identities) for value in following)
-
-
-def _following(iterator: Any) -> Sequence[Any]:
-    """Return an iterator's next value, if it has one. The iterator is not advanced."""
+def _is_before(iterator: Any, identities: set[int]) -> bool:
+    """True if an iterator's next value leads to an item. The iterator is not advanced."""
     try:
         _, (collection,), *state = iterator.__reduce__()
     except RuntimeError:  # Its dictionary has changed, so the loop cannot continue.
-        return ()
+        return False
     index = state[0] if state else 0
-    return collection[index : index + 1] if type(collection) in (list, tuple) else ()
+    following = collection[index : index + 1] if type(collection) in (list, tuple) else ()
+    return any(_leads_to(value, identities) for value in following)
 
 
 def _leads_to(value: Any, identities: set[int], depth: int = 2) -> bool:
@@ -170,3 +152,12 @@ def _leads_to(value: Any, identities: set[int], depth: int = 2) -> bool:
         return True
     parts = value[_FIRST_ELEMENTS] if depth and type(value) in (list, tuple) else ()
     return any(_leads_to(part, identities, depth - 1) for part in parts)
+
+
+def _count(value: Any, identities: set[int], depth: int = 2) -> int:
+    """Return 1 for an item, and the number of items for a pair or a group."""
+    if not _leads_to(value, identities, depth):
+        return 0
+    if id(value) in identities:
+        return 1
+    return sum(_count(part, identities, depth - 1) for part in value)

@@ -67,7 +67,7 @@ class TransactionOffsets:
         self, partitions: Mapping[TopicPartition, FetchedPartition], config: ConsumerConfig
     ) -> None:
         self._partitions = partitions
-        self.activity = Activity()
+        self.activity = Activity(on_begin=self._note_block)
         # The application's progress in the last poll, if that has returned lists.
         self.progress: PollProgress | None = None
         # The latest ``for record in consumer``, and the record at which its predecessor was left.
@@ -135,6 +135,7 @@ class TransactionOffsets:
             return lists
         self.progress = progress = PollProgress(self.activity)
         self._settled, self._whole_poll_in = {}, -1
+        self._copy_loops.note_poll()
         self.activity.on_output = lambda: self._copy_loops.hold_running(progress.copied_items())
         return list(map(progress.watch, lists))
 
@@ -206,6 +207,9 @@ class TransactionOffsets:
         return [item for item, floor in floors if floor is not None and offset_of(item) >= floor]
 
     # ---- transactions
+
+    def _note_block(self) -> None:
+        self._copy_loops.note_block(self.progress.copied_items if self.progress else list)
 
     def take(
         self,

@@ -1,190 +1,137 @@
-"""Finds the running ``for`` loops over lists, for which Python 3.15 creates no iterator object.
+"""Observes the ``for`` loops over lists, for which Python 3.15 creates no iterator object.
 
-The list and the index of such a loop are on the frame's stack, which no interface exposes. The
-loop's source names its variable, whose value shows how far the loop has come. The list is found in
-one of two ways:
+No interface exposes the list and the index of such a loop. This module therefore recognizes a loop
+over a poll by the records in its variables, and counts its iterations from then on. A loop is
+unfinished if it has neither reached its end nor had an iteration for each record.
 
-    for record in ordered:          # The list is the value of a variable or an attribute.
-    for record in groups[key]:      # The list contains the record, and a stack refers to the list.
-
-A call may also return a generator that skips elements. That generator refers to its list, so the
-loop is not reported. A correct program must never fail, so a doubtful loop counts as complete.
+A loop that reaches its end is never reported. An unfinished loop is missed if its variables have
+been reassigned, or if it runs in another task or thread than the transaction's block.
 """
 
-import ast
-import gc
+import asyncio
 import sys
-from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from inspect import getattr_static
-from operator import is_
-from traceback import walk_stack
-from types import FrameType, GeneratorType
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from itertools import dropwhile, takewhile
+from operator import eq
+from types import FrameType
 from typing import Any, NamedTuple
 
-from millstream._consumer.loop_source import ForStatement, loops_around
+from millstream._client.application_source import is_sdk_frame
+from millstream._consumer.loop_bytecode import Loop, loops_around
+from millstream._consumer.loop_counters import LoopCounter, counter_of
 
-#: Returns lists of wanted elements, and keeps no reference to them.
-type ListSearch = Callable[[], list[list[Any]]]
-
-
-class RunningLoop(NamedTuple):
-    """A loop that was running when it was found. It keeps its callers' variables alive."""
-
-    frame: FrameType
-    lines: range
-
-    def current_line(self, running: Container[FrameType]) -> int | None:
-        """Return the line that the loop's function has reached, or None if it has returned."""
-        is_running = self.frame.f_generator is not None or self.frame in running
-        return self.frame.f_lineno if is_running else None
+#: Returns the number of the poll's items that a value is or contains.
+type ItemCount = Callable[[Any], int]
 
 
-class _Candidate(NamedTuple):
-    """A list that could be a loop's list, and its elements when it was found."""
+class _Run(NamedTuple):
+    """One run of a loop over a poll."""
 
-    live: Sequence[Any]
-    elements: tuple[Any, ...]
+    counter: LoopCounter
+    # The counter reaches these values when the run has ended, or has had enough iterations.
+    ends: int
+    iterations: int
 
-    def has_changed(self) -> bool:
-        return len(self.live) != len(self.elements) or not all(map(is_, self.live, self.elements))
+    @property
+    def has_ended(self) -> bool:
+        return self.counter.ends >= self.ends
 
-
-class VirtualLoop(NamedTuple):
-    """A running loop over a list, whose progress is known."""
-
-    loop: RunningLoop
-    statement: ForStatement
-    candidates: list[_Candidate]
-
-    def following(self) -> Sequence[Any]:
-        """Return the element that comes next, or before which the loop was left, if there is
-        certainly such an element."""
-        line = self.loop.current_line(_running_frames())
-        is_reassigned = line not in self.loop.lines and self.statement.may_be_reassigned(line)
-        if is_reassigned or any(candidate.has_changed() for candidate in self.candidates):
-            return ()
-        target = self.statement.target
-        current = _value_of(target, self.loop.frame)
-        rests = [_rest(one.elements, current, target) or () for one in self.candidates]
-        return min(rests, key=len)[:1]
+    @property
+    def has_reached_all(self) -> bool:
+        return self.counter.iterations >= self.iterations
 
 
-def enclosing_loops() -> list[RunningLoop]:
-    """Return the application's loops that have led to this call, the outermost first."""
-    frames = _stack_of(sys._getframe(1))
-    return [
-        RunningLoop(frame, source.lines)
-        for frame in filter(_is_application, frames)
-        for source in loops_around(frame.f_code, frame.f_lineno or 0)
-    ]
+class VirtualLoops:
+    """The loops around a transaction's block, and within it around the poll's first output."""
+
+    def __init__(self) -> None:
+        # The instructions that were running at the poll, as ``id`` of the code and offset.
+        self._at_poll: set[tuple[int, int]] = set()
+        self._block_task: tuple[int, int] | None = None
+        self._around_block: list[Loop] = []
+        self._runs_around_block: list[_Run] = []
+        # The number of loops within the block, or None if unknown, and the run of the outermost.
+        self._depth: int | None = None
+        self._run_in_block: _Run | None = None
+
+    def note_poll(self) -> None:
+        """Note a poll. A loop that is waiting for it receives each poll as a single element."""
+        # A blocking consumer polls in a thread of its own.
+        frames = (frame for top in sys._current_frames().values() for frame in _stack_of(top))
+        self._at_poll = {(id(frame.f_code), frame.f_lasti) for frame in frames}
+
+    def note_block(self, count: ItemCount, size: int) -> None:
+        """Note that the caller begins a transaction. The poll has ``size`` items."""
+        running = list(_running_loops())
+        self._block_task, self._around_block = _current_task(), [loop for _, loop in running]
+        runs = (self._run_of(frame, loop, count, size) for frame, loop in running)
+        self._runs_around_block = list(filter(None, runs))
+
+    def note_output(self, count: ItemCount, size: int) -> None:
+        """Note that the caller sends the first output for the poll."""
+        if _current_task() != self._block_task:
+            return  # A loop of the block's task may be doing the work, around the caller's loops.
+        running = list(_running_loops())
+        are_shared = map(eq, (loop for _, loop in running), self._around_block)
+        shared = sum(takewhile(bool, are_shared))
+        # While a loop waits for a generator, the generator's own loop is doing the work.
+        in_block = list(dropwhile(lambda pair: _is_waiting(*pair), running[shared:]))
+        self._depth = len(in_block)
+        self._run_in_block = self._run_of(*in_block[0], count, size) if in_block else None
+
+    def release(self) -> None:
+        """Forget the loops over the last poll."""
+        self._runs_around_block, self._depth, self._run_in_block = [], None, None
+
+    def is_unfinished_around_block(self) -> bool:
+        """True if the block is within an unfinished loop over the poll."""
+        return any(not (run.has_ended or run.has_reached_all) for run in self._runs_around_block)
+
+    def is_unfinished_in_block(self, *, has_unfinished_iterator: bool) -> bool:
+        """True if the outermost loop within the block was left early. Inner loops may be."""
+        # An iterator does not show its loop, so it counts only if no other loop can have it.
+        has_stopped = has_unfinished_iterator and self._depth in (0, 1)
+        if (run := self._run_in_block) is None:
+            return has_stopped
+        return not run.has_reached_all and (has_stopped or not run.has_ended)
+
+    def _run_of(self, frame: FrameType, loop: Loop, count: ItemCount, size: int) -> _Run | None:
+        if not size or (id(frame.f_code), loop.offsets.start) in self._at_poll:
+            return None
+        reached = sum(count(_value_of(name, frame)) for name in loop.variables)
+        if not reached or (counter := counter_of(frame.f_code, loop)) is None:
+            return None
+        return _Run(counter, counter.ends + 1, counter.iterations + size - reached)
 
 
-def ended_among(loops: Iterable[RunningLoop]) -> list[RunningLoop]:
-    """Return the loops that are complete or were left."""
-    running = _running_frames()
-    return [loop for loop in loops if loop.current_line(running) not in loop.lines]
+def _running_loops() -> Iterator[tuple[FrameType, Loop]]:
+    """Yield the application's loops that have led to this call, the outermost first."""
+    frames = [frame for frame in _stack_of(sys._getframe(1)) if not is_sdk_frame(frame)]
+    for frame in reversed(frames):
+        for loop in loops_around(frame.f_code, frame.f_lasti):
+            yield frame, loop
 
 
-def loops_over(
-    is_wanted: Callable[[Any], bool], searches: Sequence[ListSearch]
-) -> list[VirtualLoop]:
-    """Return the loops of all threads whose current element is wanted.
-
-    The cheapest search comes first, and the last search finds every list of wanted elements. Outer
-    loops come first and claim their lists, so no inner loop is assigned such a list.
-    """
-    found = []
-    for frame in filter(_is_application, _running_frames()):
-        if not any(map(is_wanted, list(frame.f_locals.values()))):
-            continue  # The source of an unrelated thread need not be read.
-        for lines, statement in loops_around(frame.f_code, frame.f_lineno or 0):
-            if statement is None or not is_wanted(_value_of(statement.target, frame)):
-                continue
-            if candidates := _candidates(statement, frame, searches):
-                found.append(VirtualLoop(RunningLoop(frame, lines), statement, candidates))
-    return found
+def _is_waiting(frame: FrameType, loop: Loop) -> bool:
+    return frame.f_lasti == loop.offsets.start
 
 
-def _running_frames() -> list[FrameType]:
-    return [frame for top in sys._current_frames().values() for frame in _stack_of(top)]
+def _stack_of(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
 
 
-def _stack_of(top: FrameType) -> Iterator[FrameType]:
-    """Return a thread's frames, the outermost first. This module's own frames are left out, because
-    they would be in reference cycles."""
-    return reversed([frame for frame, _ in walk_stack(top) if frame.f_globals is not globals()])
+def _current_task() -> tuple[int, int]:
+    task = None
+    with suppress(RuntimeError):  # No event loop is running.
+        task = asyncio.current_task()
+    return threading.get_ident(), id(task)
 
 
-def _is_application(frame: FrameType) -> bool:
-    return not str(frame.f_globals.get("__name__")).startswith("millstream.")
-
-
-def _candidates(
-    statement: ForStatement, frame: FrameType, searches: Sequence[ListSearch]
-) -> list[_Candidate]:
-    target = statement.target
-    current = _value_of(target, frame)
-    lists: Sequence[Sequence[Any]] = ()
-    if isinstance(statement.iterable, ast.Name | ast.Attribute):
-        lists = _containing([_value_of(statement.iterable, frame)], current, target)
-    elif statement.list_check.should_run():
-        results = (_on_a_stack(_containing(search(), current, target)) for search in searches)
-        lists = next(filter(None, results), ())
-        statement.list_check.has_found |= bool(lists)
-    return [_Candidate(live, tuple(live)) for live in lists]
-
-
-def _containing(values: Iterable[Any], current: Any, target: ast.expr) -> tuple[Sequence[Any], ...]:
-    # Another thread may be changing a list, so a copy is read.
-    sequences = (value for value in values if type(value) in (list, tuple))
-    return tuple(one for one in sequences if _rest(tuple(one), current, target) is not None)
-
-
-def _on_a_stack(lists: tuple[Sequence[Any], ...]) -> list[Sequence[Any]]:
-    """Return the lists that have more references than their owners hold, and that no variable,
-    generator or other loop claims. This takes a pass over all objects."""
-    if not lists:
-        return []
-    # The tuple and the call each add a reference.
-    counts = [count - 2 for count in list(map(sys.getrefcount, lists))]
-    frames = _running_frames()
-    # A running generator or coroutine refers to its frame's stack.
-    ignored = {id(lists), *(id(frame.f_generator) for frame in frames)}
-    owners = [owner for owner in gc.get_referrers(*lists) if id(owner) not in ignored]
-    owned = Counter(map(id, gc.get_referents(*owners)))
-    claimants = [owner for owner in owners if type(owner) in (GeneratorType, _Candidate)]
-    claimed = set(map(id, gc.get_referents(*claimants)))
-    for frame in frames:
-        claimed.update(map(id, list(frame.f_locals.values())))
-    return [
-        elements
-        for elements, count in zip(lists, counts, strict=True)
-        if count > owned[id(elements)] and id(elements) not in claimed
-    ]
-
-
-def _rest(elements: tuple[Any, ...], current: Any, target: ast.expr) -> tuple[Any, ...] | None:
-    """Return the elements after the current element, or None if it is not among them."""
-    for index in reversed(range(len(elements))):
-        if _is_bound_to(elements[index], current, target):
-            return elements[index + 1 :]
-    return None
-
-
-def _is_bound_to(element: Any, current: Any, target: ast.expr) -> bool:
-    if isinstance(target, ast.Tuple):
-        return isinstance(element, tuple | list) and all(map(is_, element, current))
-    return element is current
-
-
-def _value_of(expression: ast.expr, frame: FrameType) -> Any:
-    """Evaluate variables, attributes and tuples without running any code, or return None."""
-    match expression:
-        case ast.Name(id=name):
-            return frame.f_locals.get(name, frame.f_globals.get(name))
-        case ast.Attribute(value=owner, attr=name):
-            return getattr_static(_value_of(owner, frame), name, None)
-        case ast.Tuple(elts=parts):
-            return tuple(_value_of(part, frame) for part in parts)
-    return None
+def _value_of(name: str, frame: FrameType) -> Any:
+    variables: object = frame.f_locals  # ``exec`` accepts any object with ``__getitem__``.
+    default = frame.f_globals.get(name)
+    return variables.get(name, default) if isinstance(variables, Mapping) else default

@@ -36,6 +36,8 @@ class Inputs:
         """Note that the application has begun a transaction."""
         for activity in self._consumers.values():
             activity.steps = activity.begun_at = activity.steps + 1
+            if activity.on_begin:
+                activity.on_begin()
 
     def rewind(self) -> None:
         """Return all consumers to their committed offsets.

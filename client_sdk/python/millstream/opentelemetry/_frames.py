@@ -12,7 +12,7 @@ from traceback import walk_tb
 from types import CodeType, FrameType
 from typing import NamedTuple
 
-from millstream._client.application_source import lines_of, parse_file_of
+from millstream._client.application_source import is_sdk_frame, lines_of, parse_file_of
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 
 # A frame leaves a loop at these instructions by `break` or `return`. They cannot raise.
@@ -88,18 +88,14 @@ def _loop_around(code: CodeType, line: int, *, is_iterating: bool) -> range | No
     return min(loops, key=len, default=None)
 
 
-def _is_own(frame: FrameType) -> bool:
-    return str(frame.f_globals.get("__name__")).startswith("millstream.")
-
-
 def _is_consumer(frame: FrameType) -> bool:
-    return _is_own(frame) and isinstance(frame.f_locals.get("self"), UnsupportedConsumerNames)
+    return is_sdk_frame(frame) and isinstance(frame.f_locals.get("self"), UnsupportedConsumerNames)
 
 
 def calling_frame() -> FrameType | None:
     """Return the innermost frame that is not the SDK's."""
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and _is_own(frame):
+    while frame is not None and is_sdk_frame(frame):
         frame = frame.f_back
     return frame
 

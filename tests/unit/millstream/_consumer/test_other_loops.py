@@ -1,8 +1,11 @@
-"""Every Python version gives the same verdict on a program that loops over a copy of a poll."""
+"""The verdicts on programs that loop over a copy of a poll, with and without list iterators."""
 
 import gc
+import marshal
 import weakref
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import islice
 
 import pytest
 
@@ -27,6 +30,7 @@ def run(program):
             detector.hold_running(records)
         sent.append(record.offset)
 
+    detector.note_block(records.copy)
     program(records, send)
     return detector.is_looping_over(records), sorted(sent)
 
@@ -155,10 +159,71 @@ def skips_while_the_list_is_an_operand(records, send):
         send(record)
 
 
+def joins_in_another_thread(records, send):
+    copy = sorted(records)
+    with ThreadPoolExecutor(1) as pool:
+        for record in copy:
+            pool.submit(join, record, copy, send).result()
+
+
+def joins_in_a_while_loop(records, send):
+    copy = sorted(records)
+    remaining = (record for record in copy)
+    while record := next(remaining, None):
+        join(record, copy, send)
+
+
+def joins_in_an_exception_handler(records, send):
+    copy = sorted(records)
+    for record in copy:
+        try:
+            raise KeyError
+        except KeyError:
+            join(record, copy, send)
+
+
+def leaves_after_the_last_record(records, send):
+    for record in sorted(records):
+        send(record)
+        if record.offset == 5:
+            break
+
+
+def sends_beside_an_incomplete_list(records, send):
+    """``marshal`` creates a list with empty slots, which no code may read."""
+
+    class Reader:
+        data = iter(marshal.dumps(["a", "b"]))
+
+        def read(self, _count):
+            return b""
+
+        def readinto(self, buffer):
+            buffer[:] = bytes(next(self.data) for _ in buffer)
+            if bytes(buffer) == b"a":
+                for record in sorted(records):
+                    send(record)
+            return len(buffer)
+
+    marshal.load(Reader())
+
+
+def sends_from_a_namespace_without_methods(records, send):
+    class Variables:
+        def __getitem__(self, name):
+            return {"send": send, "record": record}[name]
+
+    for record in sorted(records):  # noqa: B007 - read by Variables
+        eval("send(record)", {}, Variables())
+
+
 COMPLETE = [defers_a_record, reorders_the_rest, sends_each_group_once, returns_from_a_retry]
 COMPLETE += [joins_in_a_comprehension, joins_in_a_generator_expression, joins_a_dictionarys_list]
 COMPLETE += [joins_and_reuses_the_variable, joins_without_source]
 COMPLETE += [captures_the_variable, shares_the_variable, skips_while_the_list_is_an_operand]
+COMPLETE += [joins_in_another_thread, joins_in_a_while_loop, joins_in_an_exception_handler]
+COMPLETE += [leaves_after_the_last_record, sends_beside_an_incomplete_list]
+COMPLETE += [sends_from_a_namespace_without_methods]
 
 
 @pytest.mark.parametrize("program", COMPLETE)
@@ -205,8 +270,31 @@ def leaves_a_methods_list(records, send):
             break
 
 
+def leaves_without_source(records, send):
+    program = "for record in copy:\n send(record)\n if record.offset == 2: break"
+    exec(program, {"copy": sorted(records), "send": send})
+
+
+def leaves_and_reuses_the_variable(records, send):
+    for record in sorted(records):
+        send(record)
+        if record.offset == 2:
+            break
+    record = None
+
+
+def leaves_a_generator_that_sends(records, send):
+    any(send(record) or record.offset == 2 for record in sorted(records))
+
+
+def slices_the_iterator(records, send):
+    for record in islice(sorted(records), 3):
+        send(record)
+
+
 UNFINISHED = [returns_early, breaks_around_another_loop, breaks_around_a_join]
-UNFINISHED += [leaves_a_dictionarys_list, leaves_a_methods_list]
+UNFINISHED += [leaves_a_dictionarys_list, leaves_a_methods_list, leaves_without_source]
+UNFINISHED += [leaves_and_reuses_the_variable, leaves_a_generator_that_sends, slices_the_iterator]
 
 
 @pytest.mark.parametrize("program", UNFINISHED)

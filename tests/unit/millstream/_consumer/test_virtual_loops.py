@@ -1,93 +1,162 @@
-"""A loop over a list is found without its iterator, also under a Python that has one."""
+"""A loop is observed without its iterator, also under a Python that has one."""
 
-import gc
+import asyncio
 import sys
-from types import SimpleNamespace
 
 import pytest
 
-from millstream._consumer.virtual_loops import loops_over
+from millstream._consumer import loop_counters
+from millstream._consumer.virtual_loops import VirtualLoops
 
 
-class Element:
+class Record(int):
     pass
 
 
-def is_wanted(value):
-    return isinstance(value, Element) or (type(value) is tuple and any(map(is_wanted, value)))
+RECORDS = list(map(Record, range(6)))
 
 
-def find():
-    def search():
-        return [one for one in gc.get_objects() if type(one) is list and any(map(is_wanted, one))]
+class Poll:
+    """Six records, of which the programs in this file use only the even ones."""
 
-    return list(loops_over(is_wanted, [list, search]))  # The first search finds nothing.
+    def __init__(self):
+        self.wanted, self._has_sent, self._loops = RECORDS[::2], False, VirtualLoops()
+        self._loops.note_poll()
+
+    def _count(self, value):
+        return sum(map(self._count, value)) if type(value) is list else type(value) is Record
+
+    def begin(self):
+        self._loops.note_block(self._count, 6)
+
+    def send(self):
+        if not self._has_sent:
+            self._has_sent = True
+            self._loops.note_output(self._count, 6)
+
+    def is_refused(self):
+        in_block = self._loops.is_unfinished_in_block(has_unfinished_iterator=False)
+        return in_block or self._loops.is_unfinished_around_block()
 
 
-def named(elements, last):
-    for element in elements:
-        loops = find()
-        if element is last:
+def send_until(poll, last):
+    for record in poll.wanted:
+        poll.send()
+        if record == last:
             break
-    return loops
 
 
-def attribute_of_pairs(elements, last):
-    owner = SimpleNamespace(pairs=list(enumerate(elements)))
-    for _, element in owner.pairs:
-        loops = find()
-        if element is last:
-            break
-    return loops
+def is_refused(program, *arguments):
+    poll = Poll()
+    poll.begin()
+    program(poll, *arguments)
+    return poll.is_refused()
 
 
-def unnamed(elements, last):
-    for element in [one for one in elements if one]:
-        if element is last:
-            return find()
-    raise AssertionError("the element is missing")
+def test_only_a_loop_that_is_left_early_is_reported():
+    assert [is_refused(send_until, last) for last in (2, None, 0, None)] == [True, False] * 2
 
 
-# Before Python 3.15, the iterator has the unnamed list.
-PROGRAMS = [named, attribute_of_pairs, *([unnamed] if sys.version_info >= (3, 15) else [])]
+def test_a_loop_that_has_run_unobserved_is_observed_later():
+    def two_loops(poll, sends_first):
+        for record in poll.wanted:
+            if sends_first and record == 0:
+                poll.send()
+        for record in RECORDS:
+            poll.send()
+            if record == 5:
+                break
+
+    assert [is_refused(two_loops, first) for first in (True, False)] == [False, False]
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
-def test_a_loop_has_a_following_element_only_if_it_was_left_early(program):
-    elements = [Element(), Element(), Element()]
-    [left] = program(elements, elements[1])
-    assert [is_wanted(one) for one in left.following()] == [True]
-    [complete] = program(elements, elements[2])
-    assert not complete.following()
+@pytest.mark.parametrize(("last", "expected"), [(2, True), (None, False)])
+def test_a_long_loop_at_the_top_of_a_module_is_observed(last, expected):
+    body = "".join(f" unused{number} = None\n" for number in range(300))
+    source = f"for record in poll.wanted:\n{body} poll.send()\n if record == last: break"
+    assert is_refused(lambda poll: exec(source, {"poll": poll, "last": last})) is expected
 
 
-def test_a_variable_that_later_code_reuses_counts_only_inside_the_loop():
-    elements = [Element(), Element()]
-    followers = []
-    for element in elements:  # noqa: B007 - read from the frame
-        [loop] = find()
-        followers += loop.following()
-    element = elements[0]
-    assert (followers, loop.following()) == ([elements[1]], ())
-    assert element
+def test_a_loops_end_is_noticed_under_a_debugger():
+    def trace(frame, _event, _argument):
+        frame.f_trace_opcodes = True
+        return trace
+
+    earlier = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        verdicts = [is_refused(send_until, last) for last in (None, 2, None)]
+    finally:
+        sys.settrace(earlier)
+    assert verdicts == [False, True, False]
 
 
-def test_a_loop_is_not_reported_if_its_variable_may_not_show_its_progress():
-    elements = [Element(), Element()]
-    for element in filter(None, elements):
-        assert (find(), is_wanted(element)) == ([], True)
-    for other in elements:
-        other = elements[0]
-        assert (find(), is_wanted(other)) == ([], True)
+def test_a_loop_is_found_from_its_exception_handler():
+    def fails_and_returns(poll):
+        for record in poll.wanted:
+            try:
+                raise KeyError(record)
+            except KeyError:
+                return poll.send()
+        return None
+
+    assert is_refused(fails_and_returns)
 
 
-def test_the_search_for_a_list_becomes_rare_if_the_loop_is_over_an_iterator():
-    elements, searches = [Element() for _ in range(100)], []
+def test_an_inner_loop_may_be_left_early():
+    def in_a_for_loop(poll):
+        for _ in "a":
+            send_until(poll, 0)
 
-    def search():
-        searches.append(None)
-        return [elements]
+    def in_a_while_loop(poll, remaining):
+        while remaining.pop():
+            send_until(poll, 0)
 
-    for element in iter(elements):
-        assert (list(loops_over(is_wanted, [search])), is_wanted(element)) == ([], True)
-    assert len(searches) == 11  # the first eight, and the 16th, 32nd and 64th
+    assert (is_refused(in_a_for_loop), is_refused(in_a_while_loop, [False, True])) == (False, False)
+
+
+async def test_an_event_loop_is_no_outer_loop_but_another_task_may_be():
+    async def program(poll):
+        await asyncio.sleep(0)
+        send_until(poll, 0)
+
+    verdicts = []
+    for start in (program, lambda poll: asyncio.create_task(program(poll))):
+        poll = Poll()
+        poll.begin()
+        await start(poll)
+        verdicts.append(poll.is_refused())
+    assert verdicts == [True, False]
+
+
+@pytest.mark.parametrize(("size", "expected"), [(3, True), (6, False)])
+def test_a_block_in_a_loop_needs_the_whole_poll_as_its_element(size, expected):
+    poll = Poll()
+    for group in [RECORDS[:size]]:
+        poll.begin()
+        assert (poll.is_refused(), len(group)) == (expected, size)
+
+
+def test_a_block_may_begin_in_a_loop_if_it_ends_after_the_loop():
+    poll = Poll()
+    for record in poll.wanted:
+        if record == 0:
+            poll.begin()
+    assert not poll.is_refused()
+
+
+def test_a_loop_that_has_caused_the_poll_is_not_a_loop_over_it():
+    polls = []
+
+    def filtered_polls():
+        polls.append(Poll())
+        yield polls[0].wanted
+
+    for records in filtered_polls():
+        polls[0].begin()
+        assert (polls[0].is_refused(), len(records)) == (False, 3)
+
+
+def test_no_loop_is_reported_if_other_tools_have_all_ids(monkeypatch):
+    monkeypatch.setattr(loop_counters, "_tool_id", lambda: None)
+    assert not is_refused(send_until, 2)

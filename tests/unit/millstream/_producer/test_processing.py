@@ -651,6 +651,19 @@ def test_the_record_at_a_break_is_not_committed(world, is_iterating, count):
     assert sorted(world.output() + delivered_again) == DIGITS
 
 
+def test_a_loop_over_the_filtered_polls_of_a_generator_may_commit_each(world):
+    def even_records(consumer):
+        yield [record for record in consumer.consume(8, LIMIT_S) if int(record.value) % 2 == 0]
+
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        for records in even_records(consumer):
+            with producer.transaction(consumer):
+                for record in records:
+                    producer.send(world.sink, record.value)
+    assert (world.output(), uncommitted(world)) == (DIGITS[::2], [])
+
+
 async def test_an_asyncio_block_that_leaves_a_returned_list_early_commits_nothing(world):
     async def process_one_record_of_each_poll(producer, consumer):
         while records := await consumer.consume(8, LIMIT_S):
