@@ -158,7 +158,7 @@ class DirectoryWriter:
             part = self._submitted.get(log)
             if part is None:  # a callback has started a job for the log
                 continue
-            if log.must_sync(log.end_offset):
+            if log.must_sync(log.end_offset) or log.writer.syncs_to_write(part.appends):
                 self._leave_to_thread(log)
             # If the thread still has earlier appends of the log, ``_finish`` calls this again.
             elif log.in_flight <= len(part.appends):

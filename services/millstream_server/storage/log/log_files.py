@@ -212,6 +212,24 @@ class LogFiles:
             raise failure
         return failure
 
+    def roll(self) -> None:
+        """Roll the active segment. The caller holds the lock. Raises StorageError."""
+        if self.segments.is_new:
+            # A new log has no checkpoint. If a power failure kept only the name of its second
+            # segment, recovery would take the first segment's records for deleted records.
+            self._sync_names()
+        try:
+            self.segments.roll()
+        except OSError as error:
+            raise self.error_for("rolling a segment", error) from error
+
+    def _sync_names(self) -> None:
+        try:
+            self.segments.sync_names()
+            self.directory.new_folders.sync()
+        except OSError as error:
+            raise self.fail_directory("syncing a log's folder", error) from error
+
     def retire(self) -> None:
         """Close the files. Every later operation fails with LogGoneError."""
         self.failure = self._gone
@@ -268,11 +286,7 @@ class LogFiles:
         """Save both start offsets without publishing them. Raises StorageError."""
         # Make the files durable first. After a crash, a log with a start offset but without a
         # segment file would look complete.
-        try:
-            self.segments.sync_names()
-            self.directory.new_folders.sync()
-        except OSError as error:
-            raise self.fail_directory("syncing a log's folder", error) from error
+        self._sync_names()
         offsets = CheckpointedOffsets(self.recovery_point, start_offset, evicted_end)
         self.directory.offsets.put(self.key.folder_name, offsets)
         try:

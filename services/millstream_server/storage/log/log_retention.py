@@ -317,10 +317,7 @@ class LogRetention:
         with files.lock:
             if not ((needs_trim and active is files.segments.active) or self._is_roll_due(now)):
                 return
-            try:
-                files.segments.roll()
-            except OSError as error:
-                raise files.error_for("rolling a segment", error) from error
+            files.roll()
         self._writer.flush()
 
     def _is_roll_due(self, now: Timeline) -> bool:

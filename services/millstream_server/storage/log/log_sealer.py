@@ -192,11 +192,8 @@ class LogSealer:
         files = self._files
         files.check()
         with files.lock:
-            try:
-                if files.segments.active.size:
-                    files.segments.roll()
-            except OSError as error:
-                raise files.error_for("rolling a segment", error) from error
+            if files.segments.active.size:
+                files.roll()
         self._writer.flush()
 
     # -- planning ---------------------------------------------------------------------------------

@@ -70,12 +70,17 @@ class LogWriter:
             files.directory.health.check()
         return done, None
 
+    def syncs_to_write(self, appends: Sequence[StagedAppend]) -> bool:
+        """Return True if ``write`` would sync, because the appends roll a new log's segment."""
+        segments, config = self._files.segments, self._files.config
+        return segments.is_new and segments.active.count_fitting(appends, config) < len(appends)
+
     def _roll(self) -> StorageError | None:
         files = self._files
         try:
-            files.segments.roll()
-        except OSError as error:
-            return files.error_for("rolling a segment", error)
+            files.roll()
+        except (DiskFullError, DiskRefusedError) as rejection:
+            return rejection
         if files.config.retention_bytes is not None:
             files.directory.retention_due.add(files.key)
         return None

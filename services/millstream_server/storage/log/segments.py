@@ -36,6 +36,8 @@ class SegmentList:
         self.all: tuple[Segment, ...] = tuple(segments)
         # True if a segment file was created whose directory entry is not synced yet.
         self._entries_dirty = unsynced
+        # True until a sync of the new folder has completed.
+        self.is_new = unsynced
 
     @property
     def active(self) -> Segment:
@@ -65,10 +67,6 @@ class SegmentList:
         base offset (invariant 15). Raises OSError, in which case the old segment stays active.
         """
         old = self.active
-        if self._entries_dirty and len(self.all) == 1:
-            # A new log has no checkpoint. If a power failure kept only the name of its second
-            # segment, recovery would take the first segment's records for deleted records.
-            self._files.sync_directory(self._folder)
         new = Segment(self._files, self._folder, SegmentName(old.tail.next_offset))
         old.store.release_reserve()
         try:
@@ -92,7 +90,7 @@ class SegmentList:
         for segment in segments[first:]:
             segment.store.sync()
         if dirty:
-            self._files.sync_directory(self._folder)
+            self._sync_folder()
         for segment in segments[first:-1]:
             segment.store.retire()
 
@@ -105,8 +103,12 @@ class SegmentList:
 
     def sync_names(self) -> None:
         """Sync the folder if files were created in it. Raises OSError, which is fatal."""
-        if self._take_dirty():
-            self._files.sync_directory(self._folder)
+        if self._take_dirty() or self.is_new:
+            self._sync_folder()
+
+    def _sync_folder(self) -> None:
+        self._files.sync_directory(self._folder)
+        self.is_new = False
 
     def flush_indexes(self) -> None:
         """Write the buffered index entries of the active segment. Raises OSError."""

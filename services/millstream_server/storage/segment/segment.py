@@ -132,17 +132,15 @@ class Segment:
         self._files.sync_directory(self._folder)
 
     # -- writing -----------------------------------------------------------------------------
-    def append(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
-        """Write the leading appends that fit with one system call, and return their number. It is
-        zero if the segment must be rolled first.
-
-        An append never spans two segments, so truncating one file can undo it. After an OSError
-        none of the appends is readable, and the caller must call ``store.truncate_torn_tail``.
-        """
-        position = end = self.tail.position
-        first_ms, batches, frames, count = self.first_append_ms, [], [], 0
-        newest_ms = self.append_timestamp_ms
-        for append in appends:
+    def count_fitting(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
+        """Return the number of leading appends after which the segment must be rolled, or the
+        number of all appends."""
+        end, first_ms, newest_ms = (
+            self.tail.position,
+            self.first_append_ms,
+            self.append_timestamp_ms,
+        )
+        for count, append in enumerate(appends):
             start_ms = append.batches[0].append_timestamp_ms
             if end and (
                 append.begins_segment
@@ -153,15 +151,27 @@ class Segment:
                     and append.append_timestamp_ms - first_ms >= config.segment_ms
                 )
             ):
-                break
+                return count
             newest_ms = append.append_timestamp_ms
+            end += append.size_bytes
+        return len(appends)
+
+    def append(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
+        """Write the leading appends that fit with one system call, and return their number. It is
+        zero if the segment must be rolled first.
+
+        An append never spans two segments, so truncating one file can undo it. After an OSError
+        none of the appends is readable, and the caller must call ``store.truncate_torn_tail``.
+        """
+        if not (count := self.count_fitting(appends, config)):
+            return 0
+        position = end = self.tail.position
+        batches, frames = [], []
+        for append in appends[:count]:
             end += append.size_bytes
             for batch in append.batches:
                 batches.append(batch)
                 frames.append(batch.frame)
-            count += 1
-        if not count:
-            return 0
         if position >= self.store.reserve_due_bytes:
             self.store.reserve(min(config.segment_bytes - position, config.preallocate_bytes))
         self.store.append(frames, end - position)

@@ -1,11 +1,14 @@
 """After a power loss every acknowledged batch is there, whichever unsynced pages survive."""
 
+import errno
 from random import Random
 
 import pytest
 
 from millstream_server.storage.model.config import FlushMode, LogConfig
+from millstream_server.storage.model.errors import DirectoryOfflineError
 from tests.fakes.killed_job import runs_to_its_end
+from tests.fakes.memory_files import Fault
 from tests.fakes.storage import Appender, make_batch
 from tests.fakes.transactional_logs import committed_rows, marker, transactional
 
@@ -95,17 +98,49 @@ def test_page_cache_mode_keeps_a_prefix() -> None:
         assert found == written[: len(found)], seed
 
 
-def test_a_new_log_that_has_rolled_without_a_sync_still_starts_at_its_first_offset() -> None:
-    """A replica that started at its second segment would never fetch the earlier records."""
+def new_log_before_a_roll() -> Appender:
     config = LogConfig(preallocate_bytes=0, segment_bytes=6000, flush_mode=FlushMode.PAGE_CACHE)
     appender = Appender(config=config, recovery_point_bytes=10**9)
     appender.submit(make_batch((b"a" * 5000,)))
-    appender.submit(make_batch((b"b" * 5000,)))
-    assert appender.log.written_end_offset == 2
+    assert appender.log.written_end_offset == 1
+    return appender
+
+
+def test_a_failed_sync_before_the_first_roll_takes_the_directory_offline() -> None:
+    appender = new_log_before_a_roll()
+    appender.files.faults.append(Fault("sync_directory", error=errno.ENOSPC))
+    appender.append(make_batch((b"b" * 5000,)))
+    assert isinstance(appender.directory.health.failure, DirectoryOfflineError)
+
+
+def test_the_event_loop_does_not_roll_a_new_log_during_its_first_sync(monkeypatch) -> None:
+    appender = new_log_before_a_roll()
+    files = appender.directory.files
+    sync_directory, counts = files.sync_directory, []
+
+    def append_meanwhile(path):
+        if path == appender.folder and not counts:
+            counts.append(appender.log.segment_count)
+            appender.submit(make_batch((b"b" * 5000,)))
+            counts.append(appender.log.segment_count)
+        sync_directory(path)
+
+    monkeypatch.setattr(files, "sync_directory", append_meanwhile)
+    appender.writer.maintain(0)
+    appender.writer.maintain(10**6)
+    appender.executor.run()
+    assert (counts, appender.log.segment_count) == ([1, 1], 2)
+
+
+def test_a_new_log_that_has_rolled_without_a_sync_still_starts_at_its_first_offset() -> None:
+    """A replica that started at its second segment would never fetch the earlier records."""
+    appender = new_log_before_a_roll()
+    appender.append(make_batch((b"b" * 5000,)))
+    assert (appender.log.written_end_offset, appender.log.synced_end_offset) == (2, 0)
     for seed in range(60):
         files = appender.files.copy()
         files.power_loss(Random(seed), keep=0.6)
-        log = Appender(files, config=config).log
+        log = Appender(files, config=appender.config).log
         assert (log.start_offset, log.failure) == (0, None), seed
 
 
