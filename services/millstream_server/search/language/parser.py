@@ -27,7 +27,7 @@ import re
 from functools import lru_cache
 from typing import NamedTuple
 
-from millstream._text.slips import query_hint
+from millstream._text.slips import QUOTED_STRING, query_hint
 from millstream_server.logs.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,
@@ -85,7 +85,7 @@ _SPACE = re.compile(r"\s*")
 _KEYWORD = re.compile(r"(AND|OR|NOT)(?=[\s()\"']|$)")
 _NAME = re.compile(r"[\w@][\w.@/-]*+")
 _OPERATOR = re.compile(r"\s*+(===|==|=|!=|<=|>=|<|>|~|!~)\s*")
-_ITEM = re.compile(r"""\"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|[^\s,()"']++""")
+_ITEM = re.compile(rf"""{QUOTED_STRING}|[^\s,()"']++""")
 _LIST = re.compile(
     rf"({_NAME.pattern})\s++(?:in|IN)\s*+"
     rf"\((\s*+(?:{_ITEM.pattern})(?:\s*+,\s*+(?:{_ITEM.pattern}))++)\s*+\)(?![^\s)])"

@@ -9,7 +9,7 @@ import re
 from itertools import chain, product
 from math import prod
 
-from millstream._text.slips import query_hint
+from millstream._text.slips import QUOTED_STRING, query_hint
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import is_level_field
 from millstream_server.logs.parsers.definitions.errors import FormatError, error_at
@@ -20,12 +20,11 @@ Alternatives = tuple[tuple[FieldTest, ...], ...]
 _LENGTH_MAX = 1000
 _ALTERNATIVES_MAX = 32
 _DEPTH_MAX = 16
-_QUOTED = r""""(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'"""
 _KEYWORD = re.compile(r"""(?:AND|OR|NOT)(?=[\s()"']|$)""")
 _TEST = re.compile(
-    rf"(?P<field>[\w@][\w.@/-]*+|{_QUOTED})\s*+(?P<sign>==?+|!=)(?![=~<>])\s*+"
+    rf"(?P<field>[\w@][\w.@/-]*+|{QUOTED_STRING})\s*+(?P<sign>==?+|!=)(?![=~<>])\s*+"
     rf"(?!{_KEYWORD.pattern})"
-    rf"""(?:(?P<quoted>{_QUOTED})|(?P<bare>[^\s()"'][^\s()]*+)(?!\(|(?<=\\)\)))"""
+    rf"""(?:(?P<quoted>{QUOTED_STRING})|(?P<bare>[^\s()"'][^\s()]*+)(?!\(|(?<=\\)\)))"""
 )
 _STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
 
