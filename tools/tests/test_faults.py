@@ -32,7 +32,7 @@ def run(folder: Path, **variables: str) -> tuple[int, dict[str, Any], str]:
     return done.returncode, json.loads(done.stdout.splitlines()[-1]), done.stderr
 
 
-@pytest.mark.timeout(1800)  # It takes five minutes on two idle processors.
+@pytest.mark.timeout(1800)  # It takes five minutes on two processors.
 def test_under_faults_nothing_acknowledged_is_lost_doubled_or_reordered(tmp_path: Path) -> None:
     history = tmp_path / "history.edn"
     code, result, story = run(

@@ -84,8 +84,7 @@ class Invariants:
         # How many batches of each scan were compared with the committed batches.
         self._compared: dict[tuple[str, LogKey], int] = {}
         self.acknowledged_end: dict[tuple[str, int], int] = {}
-        # The highest log start offset that any replica of a partition has had.
-        self.start_offsets: dict[tuple[str, int], int] = {}
+        self.start_offsets = world.start_offsets
         # For each fenced host, since when it has wrongly believed that its session is valid.
         self._fenced_at: dict[str, float] = {}
         # The highest high watermark that any replica of a partition has had.

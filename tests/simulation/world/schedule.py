@@ -54,8 +54,6 @@ _UNAIDED_S = 30.0
 _STEP_S = 0.25
 # Longer than any transaction timeout, with the failover of its coordinator.
 _STABLE_S = 40.0
-# If a slow disk has all leaders, a transaction takes three seconds, and many time out or roll back.
-_PROCESSING_S = 200.0
 # An erasure may watch the archive for two minutes before it deletes objects.
 _ERASURE_S = 200.0
 # A slow disk may have to seal a hundred segments, at two seconds each.
@@ -455,7 +453,7 @@ class _Schedule:
             )
             topics = self._plan.topics[: 1 if programs is transactions.producers else None]
             self._until(partial(self._is_stable, topics), _STABLE_S, "stable-offset-stuck")
-            self._until(self._all_processed, _PROCESSING_S, "processors-stuck")
+            self._until(self._all_processed, _STABLE_S, "processors-stuck")
         self._until(self._settled, _DRAIN_S, "not-settled")
 
     def _finish_queue(self) -> None:
@@ -674,8 +672,8 @@ class _Schedule:
             for send in (*self.history.sends, *self._keyed.history.sends)
             if send.offset is not None and self._is_visible(send)
         ]
-        ledger, scans_s = self._transactions.ledger, self._injector.erasures.scans_s
-        verdict = BackupVerdict(self._plan, sends, self._keyed, ledger, excuses, scans_s)
+        ledger, scans = self._transactions.ledger, self._injector.erasures.scans
+        verdict = BackupVerdict(self._plan, sends, self._keyed, ledger, excuses, scans.values())
         self._report.violations += verdict.violations(self._points.committed.values())
 
     def _check_start_offsets(self, excuses: Excuses) -> None:

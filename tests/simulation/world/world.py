@@ -93,6 +93,8 @@ class World:
             self.settings.restore(brokers)
         self.events = Events()
         self.secrets = Secrets(self.events)
+        # The highest log start offset that any replica of a partition has had.
+        self.start_offsets: dict[tuple[str, int], int] = {}
         self.tokens = Tokens()
         self.archive = SimArchive(self)
         self.brokers = [

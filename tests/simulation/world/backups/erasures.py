@@ -2,8 +2,9 @@
 
 import asyncio
 import contextvars
+import math
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import grpc
 
@@ -24,6 +25,20 @@ _TIMEOUT_S = 10.0
 _SCAN_TIMEOUT_S = 40.0
 
 
+@dataclass
+class Scan:
+    """The scan that has led to a plan."""
+
+    begun_s: float
+    ended_s: float
+    # The topics that existed at its end, and their log start offsets.
+    topic_ids: set[bytes]
+    start_offsets: dict[tuple[str, int], int]
+    # When the plan was committed as an erasure, and when that was complete.
+    confirmed_s: float = math.inf
+    completed_s: float = math.inf
+
+
 class Erasures:
     """``faults.py`` calls the method that a fault's kind names. ``strike`` injects other kinds."""
 
@@ -34,8 +49,8 @@ class Erasures:
         # By plan id: the secrets that were acknowledged before its scan, and the number of unclean
         # elections until then.
         self._planned: dict[bytes, tuple[set[bytes], int]] = {}
-        # When each scan that has led to a plan began and ended.
-        self.scans_s: list[tuple[float, float]] = []
+        # By plan id.
+        self.scans: dict[bytes, Scan] = {}
         # The secrets of the complete erasures.
         self._erased: set[bytes] = set()
         # For each unclean election: the secrets that it brought back into a log.
@@ -75,13 +90,15 @@ class Erasures:
             await asyncio.sleep(_RETRY_S)
 
     async def _plan_and_confirm(self, stub: ErasureServiceStub) -> None:
-        secrets, elections = self._world.secrets.acknowledged(), len(self._revived)
-        begun_s = self._world.loop.now
+        world = self._world
+        secrets, elections = world.secrets.acknowledged(), len(self._revived)
+        begun_s = world.loop.now
         call = stub.PlanErasure(
             pb.PlanErasureRequest(topics=["*"], query=ERASURE_QUERY), timeout=_SCAN_TIMEOUT_S
         )
         plan = [response async for response in call][-1].plan
-        self.scans_s.append((begun_s, self._world.loop.now))
+        existing = set(world.decisions.newest.topics), dict(world.start_offsets)
+        self.scans[plan.plan_id] = Scan(begun_s, world.loop.now, *existing)
         topics = sorted(plan.record_counts)
         selected = {one for one, topic in secrets.items() if topic in topics}
         self._planned[plan.plan_id] = selected, elections
@@ -94,8 +111,11 @@ class Erasures:
         if self._crashes and new.items() - old.items():
             crash = self._crashes.pop(0)
             world.loop.call_in(0, self._strike, crash, context=contextvars.Context())
+        for plan_id in new.keys() - old.keys():
+            self.scans[plan_id].confirmed_s = world.loop.now
         if completed := old.keys() - new.keys():
             for plan_id in completed:
+                self.scans[plan_id].completed_s = world.loop.now
                 secrets, elections = self._planned[plan_id]
                 self._erased |= secrets.difference(*self._revived[elections:])
                 world.count("erasures")

@@ -6,9 +6,11 @@ from itertools import pairwise
 
 from tests.checker.backups import BackedUpLog, Backup
 from tests.checker.history import Outcome, Send
+from tests.simulation.world.backups.erasures import Scan
 from tests.simulation.world.backups.points import Point
 from tests.simulation.world.backups.secrets import is_secret
 from tests.simulation.world.compacted_logs import KeyedSends
+from tests.simulation.world.group_history import Place
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.schemas.values import name_of
 from tests.simulation.world.transactions.ledger import Ledger, Transaction, Write
@@ -28,8 +30,7 @@ class BackupVerdict:
     keyed: KeyedSends
     ledger: Ledger
     excuses: Excuses
-    # When the scans of erasures began and ended.
-    scans_s: Sequence[tuple[float, float]]
+    scans: Collection[Scan]
 
     def violations(self, points: Collection[Point]) -> Found:
         """Yield long gaps between points, and the violations of the first point that has any."""
@@ -38,7 +39,7 @@ class BackupVerdict:
             found = [
                 *self._has_acknowledged(point),
                 *self._has_whole_transactions(point),
-                *self._keeps_deleted(previous.backup, point.backup, points),
+                *self._keeps_deleted(previous.backup, point, points),
             ]
             for name, text in found:
                 yield name, f"point {point.backup.sequence} of {point.begun_s:.3f} s: {text}"
@@ -110,10 +111,10 @@ class BackupVerdict:
                         text = f"{write.name} at {write.acknowledged_at} of {write.place}"
                         yield "backup-splits-transaction", f"it has {present}, but not {text}"
 
-    def _keeps_deleted(self, previous: Backup, backup: Backup, points: Iterable[Point]) -> Found:
+    def _keeps_deleted(self, previous: Backup, point: Point, points: Iterable[Point]) -> Found:
         compacted = {"__consumer_offsets", *(one.name for one in self.plan.topics if one.compacted)}
         for key, old in previous.logs.items():
-            place, new = (old.topic, key[1]), backup.logs.get(key, _NOT_COPIED)
+            place, new = (old.topic, key[1]), point.backup.logs.get(key, _NOT_COPIED)
             if old.topic in compacted or place in self.excuses.lost_records:
                 continue
             for offset, record in old.records.items():
@@ -121,20 +122,28 @@ class BackupVerdict:
                 may_be_gone = is_secret(record.value) or (is_deleted and self.plan.backup.expires)
                 if new.records.get(offset) == record or may_be_gone:
                     continue
-                added_by = next(
-                    point
-                    for point in points
-                    if offset in point.backup.logs.get(key, _NOT_COPIED).records
-                )
-                if not (is_deleted and self._overlaps_scan(added_by)):
+                if not self._is_unscanned(key, place, offset, point, points):
                     yield "backup-dropped-record", f"{place} had {record!r:.120}"
 
-    def _overlaps_scan(self, point: Point) -> bool:
-        """An erasure drops the deleted records that its scan cannot read, which includes the
-        records that only an unfinished round has."""
+    def _is_unscanned(
+        self,
+        key: tuple[bytes, int],
+        place: Place,
+        offset: int,
+        point: Point,
+        points: Iterable[Point],
+    ) -> bool:
+        """Return True if a point drops a record for an erasure whose scan could not read it: the
+        record was deleted, and only an unfinished round had it."""
+        first = next(
+            one for one in points if offset in one.backup.logs.get(key, _NOT_COPIED).records
+        )
         return any(
-            begun_s < point.committed_s and point.begun_s < ended_s
-            for begun_s, ended_s in self.scans_s
+            (key[0] not in scan.topic_ids or offset < scan.start_offsets.get(place, 0))
+            and scan.begun_s < first.committed_s
+            and first.begun_s < scan.ended_s
+            and scan.confirmed_s <= point.committed_s <= scan.completed_s
+            for scan in self.scans
         )
 
 

@@ -79,6 +79,9 @@ class RandomProgram:
         self._revoked_at_s = 0.0
         # The commits that revocations have made due, each with its deadline.
         self._due_at_revocations: list[tuple[float, DueCommit]] = []
+        # The commits that the expiry of the session would waive.
+        self._due_in_session: list[DueCommit] = []
+        self._watch_session()
         self.last_error = ""
 
     def _draw(self, names: Iterable[str]) -> str:
@@ -165,11 +168,26 @@ class RandomProgram:
         return [] if self._is_hasty else self._expect_processed(places, reason)
 
     def _expect_processed(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
-        """On a slow disk, a join or a commit can outlast a very short session. The member then
-        loses its partitions although no fault has occurred."""
+        """Return the commits of the processed records, which are now due."""
+        expected = self._account.expect_processed(places, reason)
         is_short = self._account.is_member and self._plan.session_timeout_ms < _COMMIT_S * 1000
         is_slow = any(broker.speed.work_s == SLOW_SYNC_S for broker in self._world.brokers)
-        return [] if is_short and is_slow else self._account.expect_processed(places, reason)
+        if is_short and is_slow:
+            self._due_in_session += expected
+        return expected
+
+    def _watch_session(self) -> None:
+        """Waive commits when a very short session expires on a slow disk. This needs no fault,
+        because heartbeats wait while the coordinator stores a change of the membership."""
+        group = self._consumer._core.group
+        check_session = group.check_session
+
+        def check_and_waive(now_ms: int) -> None:
+            while self._due_in_session and group.has_expired(now_ms):
+                self._account.ledger.waive(self._due_in_session.pop())
+            check_session(now_ms)
+
+        group.check_session = check_and_waive
 
     def _revoking(self, places: list[TopicPartition]) -> None:
         self._revoked_at_s = self._world.loop.now

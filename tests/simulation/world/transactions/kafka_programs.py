@@ -5,18 +5,21 @@ from contextlib import suppress
 from typing import Any
 
 from tests.simulation.world.clients import client_process
+from tests.simulation.world.group_history import Place
 from tests.simulation.world.kafka.classic_member import ClassicMember
 from tests.simulation.world.kafka.client import KafkaClient
-from tests.simulation.world.kafka.fetcher import Fetcher
+from tests.simulation.world.kafka.fetcher import Fetcher, Position
 from tests.simulation.world.kafka.member import KafkaMember, Membership
 from tests.simulation.world.kafka.offsets import fetch_positions
 from tests.simulation.world.kafka.polling_member import PollingMember
 from tests.simulation.world.plan import ProgramPlan
 from tests.simulation.world.process import Process
 from tests.simulation.world.transactions.kafka_producer import KafkaProducer, ProducerFailed
+from tests.simulation.world.transactions.ledger import Transaction
 from tests.simulation.world.transactions.programs import GROUP_ID, Stage
 
 _IDLE_S = 0.2
+_HEARTBEAT_S = 1.0
 
 
 class KafkaProgram:
@@ -99,15 +102,21 @@ class _Processor(KafkaMember):
             for record in records:
                 transaction.inputs.append((place, record.offset))
                 self._stage.ledger.read(self.name, place, record.offset, record.value)
-        committed = await self.producer.run(
+        positions = {place: current.positions[place] for place in taken}
+        if not await self.transact(transaction, positions, current):
+            current.positions = None
+
+    async def transact(
+        self, transaction: Transaction, positions: dict[Place, Position], current: Membership
+    ) -> bool:
+        """Run a transaction, and return True if it has committed."""
+        return await self.producer.run(
             transaction,
-            {place: current.positions[place] for place in taken},
+            positions,
             generation_id_or_member_epoch=current.generation,
             member_id=current.member_id,
             group_instance_id=self.instance_id,
         )
-        if not committed:
-            current.positions = None
 
 
 class ClassicProcessor(_Processor, ClassicMember):
@@ -116,3 +125,22 @@ class ClassicProcessor(_Processor, ClassicMember):
 
 class PollingProcessor(_Processor, PollingMember):
     """A processor with ``group.protocol=consumer``."""
+
+    async def transact(self, *arguments: Any) -> bool:
+        """Send heartbeats meanwhile, as Kafka's clients do. On a slow disk, every transaction
+        outlasts the session."""
+        ended = asyncio.Event()
+        heartbeats = self.process.spawn(self._send_heartbeats(ended))
+        try:
+            is_committed = await super().transact(*arguments)
+        finally:
+            ended.set()
+        await heartbeats
+        return is_committed
+
+    async def _send_heartbeats(self, ended: asyncio.Event) -> None:
+        while self.membership is not None:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(ended.wait(), _HEARTBEAT_S)
+                return
+            await self._heartbeat()
