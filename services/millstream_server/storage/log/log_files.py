@@ -223,6 +223,15 @@ class LogFiles:
         except OSError as error:
             raise self.error_for("rolling a segment", error) from error
 
+    def roll_if(self, is_due: Callable[[], bool]) -> bool:
+        """Take the lock, and roll if that is due. Returns True if so. Raises StorageError."""
+        if self.segments.is_new and is_due():
+            self._sync_names()  # An append on the event loop would wait for a sync under the lock.
+        with self.lock:
+            if has_rolled := is_due():
+                self.roll()
+        return has_rolled
+
     def _sync_names(self) -> None:
         try:
             self.segments.sync_names()

@@ -314,11 +314,10 @@ class LogRetention:
         files = self._files
         active = files.segments.active
         needs_trim = active is files.segments.all[0] and self._read(active, self.trimmer.is_due)
-        with files.lock:
-            if not ((needs_trim and active is files.segments.active) or self._is_roll_due(now)):
-                return
-            files.roll()
-        self._writer.flush()
+        if files.roll_if(
+            lambda: (needs_trim and active is files.segments.active) or self._is_roll_due(now)
+        ):
+            self._writer.flush()
 
     def _is_roll_due(self, now: Timeline) -> bool:
         """Return True if the active segment is too old or too large, or if all its records are

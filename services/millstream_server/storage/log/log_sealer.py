@@ -191,9 +191,7 @@ class LogSealer:
         """Roll the active segment unless it is empty, and advance the recovery point beyond it."""
         files = self._files
         files.check()
-        with files.lock:
-            if files.segments.active.size:
-                files.roll()
+        files.roll_if(lambda: files.segments.active.size > 0)
         self._writer.flush()
 
     # -- planning ---------------------------------------------------------------------------------

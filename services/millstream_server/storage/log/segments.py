@@ -102,7 +102,7 @@ class SegmentList:
         return dirty
 
     def sync_names(self) -> None:
-        """Sync the folder if files were created in it. Raises OSError, which is fatal."""
+        """Sync the folder if it is new or has new files. Raises OSError, which is fatal."""
         if self._take_dirty() or self.is_new:
             self._sync_folder()
 

@@ -133,8 +133,7 @@ class Segment:
 
     # -- writing -----------------------------------------------------------------------------
     def count_fitting(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
-        """Return the number of leading appends after which the segment must be rolled, or the
-        number of all appends."""
+        """Return the number of leading appends that fit without a roll."""
         end, first_ms, newest_ms = (
             self.tail.position,
             self.first_append_ms,

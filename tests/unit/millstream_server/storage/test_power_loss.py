@@ -132,6 +132,14 @@ def test_the_event_loop_does_not_roll_a_new_log_during_its_first_sync(monkeypatc
     assert (counts, appender.log.segment_count) == ([1, 1], 2)
 
 
+def test_a_roll_for_sealing_syncs_a_new_log_without_blocking_appends(monkeypatch) -> None:
+    appender = new_log_before_a_roll()
+    files, lock, was_locked = appender.directory.files, appender.log.writer._files.lock, []
+    monkeypatch.setattr(files, "sync_directory", lambda _: was_locked.append(lock.locked()))
+    appender.log.sealer.roll()
+    assert (appender.log.segment_count, set(was_locked)) == (2, {False})
+
+
 def test_a_new_log_that_has_rolled_without_a_sync_still_starts_at_its_first_offset() -> None:
     """A replica that started at its second segment would never fetch the earlier records."""
     appender = new_log_before_a_roll()
