@@ -122,7 +122,7 @@ class BackupVerdict:
                 may_be_gone = is_secret(record.value) or (is_deleted and self.plan.backup.expires)
                 if new.records.get(offset) == record or may_be_gone:
                     continue
-                if not self._is_unscanned(key, place, offset, point, points):
+                if not (is_deleted and self._is_unscanned(key, place, offset, point, points)):
                     yield "backup-dropped-record", f"{place} had {record!r:.120}"
 
     def _is_unscanned(

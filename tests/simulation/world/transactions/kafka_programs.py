@@ -133,9 +133,10 @@ class PollingProcessor(_Processor, PollingMember):
         heartbeats = self.process.spawn(self._send_heartbeats(ended))
         try:
             is_committed = await super().transact(*arguments)
-        finally:
             ended.set()
-        await heartbeats
+            await heartbeats
+        finally:
+            heartbeats.cancel()
         return is_committed
 
     async def _send_heartbeats(self, ended: asyncio.Event) -> None:
