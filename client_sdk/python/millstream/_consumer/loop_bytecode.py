@@ -3,11 +3,12 @@
 import dis
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
+from itertools import takewhile
 from types import CodeType
 from typing import NamedTuple
 
-_UNPACKING = ("UNPACK_SEQUENCE", "UNPACK_EX", "EXTENDED_ARG")
 _STORES = ("STORE_FAST", "STORE_DEREF", "STORE_NAME", "STORE_GLOBAL")
+_TARGET_PARTS = (*_STORES, "STORE_FAST_STORE_FAST", "UNPACK_SEQUENCE", "UNPACK_EX", "EXTENDED_ARG")
 
 
 class Loop(NamedTuple):
@@ -16,61 +17,64 @@ class Loop(NamedTuple):
     code: CodeType
     # The offsets of the repeated instructions. Those of a ``for`` begin at its ``FOR_ITER``.
     offsets: range
-    # The variables that receive each element of a ``for``.
-    variables: tuple[str, ...] = ()
+    # The variables that receive each element of a ``for``, and that its body does not reassign.
+    variables: frozenset[str] = frozenset()
     # The offset at which a ``for`` continues after its last element.
     exit: int = 0
 
 
 @lru_cache(maxsize=1024)
 def loops_around(code: CodeType, offset: int) -> list[Loop]:
-    """Return the loops around an instruction, the outermost first."""
+    """Return the loops that may be around an instruction, the outermost first. Only a loop whose
+    ``offsets`` contain the instruction certainly is."""
     bytecode = dis.Bytecode(code)
-    offsets = list(_with_try_blocks(bytecode, offset))
-    loops = (loop for loop in _loops_in(bytecode) if any(one in loop.offsets for one in offsets))
+    loops = (loop for loop in _loops_in(bytecode) if _may_be_in(loop.offsets, offset, bytecode))
     return sorted(loops, key=lambda loop: loop.offsets.start)
 
 
-def _with_try_blocks(bytecode: dis.Bytecode, offset: int) -> Iterator[int]:
-    """Yield an offset, and the starts of the blocks whose exceptions it handles. The compiler moves
-    exception handlers out of their loops, to the end of the code."""
-    yield offset
+def _may_be_in(loop: range, offset: int, bytecode: dis.Bytecode) -> bool:
+    """True if an instruction is in a loop, or follows the handler of an exception from that loop.
+    The compiler moves handlers to the end of the code, and some other instructions with them."""
+    if offset in loop:
+        return True
     entries = bytecode.exception_entries  # type: ignore[attr-defined]
-    earlier = [entry for entry in entries if entry.start < entry.target <= offset]
-    if earlier:
-        yield from _with_try_blocks(bytecode, max(earlier, key=lambda entry: entry.target).start)
+    earlier = (entry for entry in entries if entry.start < entry.target <= offset)
+    nearest = max(earlier, key=lambda entry: entry.target, default=None)
+    return nearest is not None and _may_be_in(loop, nearest.start, bytecode)
 
 
 def _loops_in(bytecode: dis.Bytecode) -> Iterable[Loop]:
-    code, instructions = bytecode.codeobj, list(bytecode)
+    instructions = list(bytecode)
     # Both are keyed by the offset to which the loop jumps back.
     for_loops: dict[int, Loop] = {}
     other_loops: dict[int, Loop] = {}
     for index, one in enumerate(instructions):
         if one.opname == "FOR_ITER":
-            for_loops[one.start_offset] = _for_loop(code, one, instructions[index + 1 :])
+            for_loops[one.start_offset] = _for_loop(one, instructions[index + 1 :], bytecode)
         elif one.opname == "JUMP_BACKWARD":
-            other_loops[one.argval] = Loop(code, range(one.argval, one.offset))
+            other_loops[one.argval] = Loop(bytecode.codeobj, range(one.argval, one.offset))
     return (other_loops | for_loops).values()
 
 
-def _for_loop(code: CodeType, head: dis.Instruction, later: list[dis.Instruction]) -> Loop:
+def _for_loop(head: dis.Instruction, later: list[dis.Instruction], bytecode: dis.Bytecode) -> Loop:
     offsets = range(head.offset, head.argval)
-    for instruction in later:
-        if instruction.opname == "POP_ITER" and instruction.offset >= offsets.stop:
-            return Loop(code, offsets, tuple(_variables(later)), instruction.end_offset)
-    return Loop(code, offsets)  # A later Python may end its loops differently.
+    ends = (one for one in later if one.opname == "POP_ITER" and one.offset >= offsets.stop)
+    if (end := next(ends, None)) is None:  # A later Python may end its loops differently.
+        return Loop(bytecode.codeobj, offsets)
+    # The next instruction may both complete the target and begin the body.
+    target_size = 1 + len(list(takewhile(lambda one: one.opname in _TARGET_PARTS, later)))
+    variables = {name for one in later[:target_size] for name in _assigned_by(one)}
+    for one in later[target_size:]:
+        reassigned = variables.intersection(_assigned_by(one))
+        if reassigned and _may_be_in(offsets, one.offset, bytecode):
+            variables -= reassigned
+    return Loop(bytecode.codeobj, offsets, frozenset(variables), end.end_offset)
 
 
-def _variables(body: list[dis.Instruction]) -> Iterator[str]:
-    """Yield the variables to which a loop's first instructions assign."""
-    for instruction in body:
-        if instruction.opname in _STORES:
-            yield instruction.argval
-        elif instruction.opname == "STORE_FAST_STORE_FAST":
-            yield from instruction.argval
-        elif instruction.opname == "STORE_FAST_LOAD_FAST":
-            yield instruction.argval[0]
-            return
-        elif instruction.opname not in _UNPACKING:
-            return
+def _assigned_by(instruction: dis.Instruction) -> Iterator[str]:
+    if instruction.opname in _STORES:
+        yield instruction.argval
+    elif instruction.opname == "STORE_FAST_STORE_FAST":
+        yield from instruction.argval
+    elif instruction.opname == "STORE_FAST_LOAD_FAST":
+        yield instruction.argval[0]

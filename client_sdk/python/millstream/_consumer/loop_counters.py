@@ -27,11 +27,12 @@ class LoopCounter:
 # The keys are the ``id`` of the code, and the offset of the loop's start or exit.
 _by_start: dict[tuple[int, int], LoopCounter] = {}
 _by_exit: dict[tuple[int, int], LoopCounter] = {}
+_probes: list[None] = []
 
 
 def counter_of(code: CodeType, loop: Loop) -> LoopCounter | None:
-    """Begin or continue to count a loop of some code. Returns None if no tool ID is free."""
-    if (tool_id := _tool_id()) is None:
+    """Begin or continue to count a loop of some code. Returns None if that is impossible."""
+    if (tool_id := _tool_id()) is None or not _has_events():
         return None
     key = id(code), loop.offsets.start
     if key not in _by_start:
@@ -48,8 +49,25 @@ def _tool_id() -> int | None:
             sys.monitoring.use_tool_id(tool_id, "millstream")
             sys.monitoring.register_callback(tool_id, _EVENTS.BRANCH_LEFT, _count_iteration)
             sys.monitoring.register_callback(tool_id, _EVENTS.BRANCH_RIGHT, _count_end)
+            sys.monitoring.register_callback(tool_id, _EVENTS.PY_START, _count_probe)
+            sys.monitoring.set_local_events(tool_id, _probe.__code__, _EVENTS.PY_START)
             return tool_id
     return None
+
+
+def _has_events() -> bool:
+    """False within another tool's callback, such as at a debugger's prompt."""
+    _probes.clear()
+    _probe()
+    return bool(_probes)
+
+
+def _probe() -> None:
+    """Cause an event."""
+
+
+def _count_probe(_code: CodeType, _offset: int) -> None:
+    _probes.append(None)
 
 
 def _count_iteration(code: CodeType, offset: int, _destination: int) -> object:

@@ -53,7 +53,7 @@ class ConsumerLoop:
 class CopyLoopDetector:
     """Detects a commit before the end of a loop over a copy of a poll, such as ``sorted(records)``.
 
-    Such a program makes the same calls as a correct program until its first commit. The only
+    Such a program makes the same calls as a correct program until its first commit. The
     evidence is the loop's iterator. At a poll's first output, that is normally a young object, and
     cheap to find. Otherwise, finding it takes a pass over all objects. A program keeps its
     structure, so only the first polls get that pass, and later ones at doubling intervals.
@@ -67,11 +67,6 @@ class CopyLoopDetector:
         self._held: list[Iterator[object]] = []
         self._held_count: int | None = None
         self._virtual = VirtualLoops() if sys.version_info >= (3, 15) else None
-
-    def note_poll(self) -> None:
-        """Note that a poll is returning items."""
-        if self._virtual is not None:
-            self._virtual.note_poll()
 
     def note_block(self, items: Callable[[], Iterable[object]]) -> None:
         """Note that the caller begins a transaction, perhaps within a loop over these items."""
@@ -99,29 +94,32 @@ class CopyLoopDetector:
         if self._virtual is not None:
             self._virtual.release()
 
-    def is_looping_over(self, items: Iterable[object]) -> bool:
-        """True if a loop has yet to reach one of these items, or was left before it."""
+    def is_looping_over(self, items: Iterable[object], own_lists: Iterable[object] = ()) -> bool:
+        """True if a loop has yet to reach one of these items, or was left before it. The
+        application has no access to ``own_lists``."""
         identities = set(map(id, items))
-        is_unfinished = self._is_held_loop_unfinished(identities)
+        is_looping = self._was_left(identities) or self._is_running(identities, [items, *own_lists])
         self.release()
-        if is_unfinished:
-            return True
+        return is_looping
+
+    def _is_running(self, identities: set[int], own_lists: list[object]) -> bool:
+        self._held = []  # The search would find these iterators.
         self._polls += 1
         if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
             return False
-        is_looping = any(_is_before(iterator, identities) for iterator in _iterators([None]))
-        self._has_found |= is_looping
-        return is_looping
+        is_running = any(_is_before(iterator, identities) for iterator in _iterators([None]))
+        if not is_running and self._virtual is not None:
+            count = partial(_count, identities=identities)
+            is_running = self._virtual.is_unfinished_around_block(count, set(map(id, own_lists)))
+        self._has_found |= is_running
+        return is_running
 
-    def _is_held_loop_unfinished(self, identities: set[int]) -> bool:
+    def _was_left(self, identities: set[int]) -> bool:
         # An inner loop may be left early, as long as another loop reaches its end.
         are_unfinished = all(_is_before(iterator, identities) for iterator in self._held)
-        if self._virtual is None:
+        if self._virtual is None or not are_unfinished:
             return are_unfinished and bool(self._held)
-        return self._virtual.is_unfinished_around_block() or (
-            are_unfinished
-            and self._virtual.is_unfinished_in_block(has_unfinished_iterator=bool(self._held))
-        )
+        return self._virtual.is_unfinished_in_block(has_unfinished_iterator=bool(self._held))
 
 
 def _iterators(generations: Iterable[int | None]) -> list[Any]:

@@ -1,26 +1,35 @@
 """Observes the ``for`` loops over lists, for which Python 3.15 creates no iterator object.
 
 No interface exposes the list and the index of such a loop. This module therefore recognizes a loop
-over a poll by the records in its variables, and counts its iterations from then on. A loop is
-unfinished if it has neither reached its end nor had an iteration for each record.
+over a poll by the records in its variables, and counts its iterations from then on. The loop is
+finished when it reaches its end, or when these iterations have been enough for the whole poll.
 
-A loop that reaches its end is never reported. An unfinished loop is missed if its variables have
-been reassigned, or if it runs in another task or thread than the transaction's block.
+A correct program must never fail, so a doubtful loop counts as finished. A loop is doubtful if:
+
+- It reassigns its variable, or sends its first output from an exception handler.
+- Another loop within the transaction's block is around it, and may be doing the work.
+- It sends from another task or thread than the block's, or another worker ends the same loop.
+- ``sys.monitoring`` is unavailable, or the bytecode cannot be read.
 """
 
 import asyncio
+import gc
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from itertools import dropwhile, takewhile
+from itertools import dropwhile, pairwise, takewhile
 from operator import eq
+from traceback import walk_stack
 from types import FrameType
 from typing import Any, NamedTuple
 
-from millstream._client.application_source import is_sdk_frame
+from millstream._client.frames import is_sdk_frame
 from millstream._consumer.loop_bytecode import Loop, loops_around
 from millstream._consumer.loop_counters import LoopCounter, counter_of
+from millstream._loggers import get_logger
+
+_log = get_logger("millstream.offsets")
 
 #: Returns the number of the poll's items that a value is or contains.
 type ItemCount = Callable[[Any], int]
@@ -29,6 +38,8 @@ type ItemCount = Callable[[Any], int]
 class _Run(NamedTuple):
     """One run of a loop over a poll."""
 
+    # The value of a variable when the run was found, which is or contains items.
+    value: Any
     counter: LoopCounter
     # The counter reaches these values when the run has ended, or has had enough iterations.
     ends: int
@@ -47,8 +58,6 @@ class VirtualLoops:
     """The loops around a transaction's block, and within it around the poll's first output."""
 
     def __init__(self) -> None:
-        # The instructions that were running at the poll, as ``id`` of the code and offset.
-        self._at_poll: set[tuple[int, int]] = set()
         self._block_task: tuple[int, int] | None = None
         self._around_block: list[Loop] = []
         self._runs_around_block: list[_Run] = []
@@ -56,38 +65,29 @@ class VirtualLoops:
         self._depth: int | None = None
         self._run_in_block: _Run | None = None
 
-    def note_poll(self) -> None:
-        """Note a poll. A loop that is waiting for it receives each poll as a single element."""
-        # A blocking consumer polls in a thread of its own.
-        frames = (frame for top in sys._current_frames().values() for frame in _stack_of(top))
-        self._at_poll = {(id(frame.f_code), frame.f_lasti) for frame in frames}
-
     def note_block(self, count: ItemCount, size: int) -> None:
         """Note that the caller begins a transaction. The poll has ``size`` items."""
-        running = list(_running_loops())
+        if (running := _running_loops()) is None:
+            self._block_task, self._runs_around_block = None, []
+            return
         self._block_task, self._around_block = _current_task(), [loop for _, loop in running]
-        runs = (self._run_of(frame, loop, count, size) for frame, loop in running)
+        runs = (_run_of(frame, loop, count, size) for frame, loop in running if size)
         self._runs_around_block = list(filter(None, runs))
 
     def note_output(self, count: ItemCount, size: int) -> None:
         """Note that the caller sends the first output for the poll."""
-        if _current_task() != self._block_task:
-            return  # A loop of the block's task may be doing the work, around the caller's loops.
-        running = list(_running_loops())
+        if _current_task() != self._block_task or (running := _running_loops()) is None:
+            return
         are_shared = map(eq, (loop for _, loop in running), self._around_block)
         shared = sum(takewhile(bool, are_shared))
         # While a loop waits for a generator, the generator's own loop is doing the work.
         in_block = list(dropwhile(lambda pair: _is_waiting(*pair), running[shared:]))
         self._depth = len(in_block)
-        self._run_in_block = self._run_of(*in_block[0], count, size) if in_block else None
+        self._run_in_block = _run_of(*in_block[0], count, size) if in_block else None
 
     def release(self) -> None:
         """Forget the loops over the last poll."""
         self._runs_around_block, self._depth, self._run_in_block = [], None, None
-
-    def is_unfinished_around_block(self) -> bool:
-        """True if the block is within an unfinished loop over the poll."""
-        return any(not (run.has_ended or run.has_reached_all) for run in self._runs_around_block)
 
     def is_unfinished_in_block(self, *, has_unfinished_iterator: bool) -> bool:
         """True if the outermost loop within the block was left early. Inner loops may be."""
@@ -97,31 +97,54 @@ class VirtualLoops:
             return has_stopped
         return not run.has_reached_all and (has_stopped or not run.has_ended)
 
-    def _run_of(self, frame: FrameType, loop: Loop, count: ItemCount, size: int) -> _Run | None:
-        if not size or (id(frame.f_code), loop.offsets.start) in self._at_poll:
-            return None
-        reached = sum(count(_value_of(name, frame)) for name in loop.variables)
-        if not reached or (counter := counter_of(frame.f_code, loop)) is None:
-            return None
-        return _Run(counter, counter.ends + 1, counter.iterations + size - reached)
+    def is_unfinished_around_block(self, count: ItemCount, ignored_ids: set[int]) -> bool:
+        """True if the block is within a loop over a list that has more items. Other loops may
+        receive a whole poll as each element. This can take two passes over all objects."""
+        runs = (
+            run for run in self._runs_around_block if not (run.has_ended or run.has_reached_all)
+        )
+        return any(_precedes_item(run.value, count, ignored_ids) for run in runs)
 
 
-def _running_loops() -> Iterator[tuple[FrameType, Loop]]:
-    """Yield the application's loops that have led to this call, the outermost first."""
-    frames = [frame for frame in _stack_of(sys._getframe(1)) if not is_sdk_frame(frame)]
-    for frame in reversed(frames):
-        for loop in loops_around(frame.f_code, frame.f_lasti):
-            yield frame, loop
+def _running_loops() -> list[tuple[FrameType, Loop]] | None:
+    """Return the application's loops that have led to this call, the outermost first."""
+    frames = [frame for frame, _ in walk_stack(sys._getframe(1)) if not is_sdk_frame(frame)]
+    try:
+        return [
+            (frame, loop)
+            for frame in reversed(frames)
+            for loop in loops_around(frame.f_code, frame.f_lasti)
+        ]
+    except Exception:  # noqa: BLE001 - ``dis`` calls ``repr`` for each constant, which can fail
+        _log.debug("cannot read the application's loops", exc_info=True)
+        return None
+
+
+def _run_of(frame: FrameType, loop: Loop, count: ItemCount, size: int) -> _Run | None:
+    if frame.f_lasti not in loop.offsets:
+        return None
+    values = list(filter(count, (_value_of(name, frame) for name in sorted(loop.variables))))
+    if not values or (counter := counter_of(frame.f_code, loop)) is None:
+        return None
+    remaining = size - sum(map(count, values))
+    return _Run(values[0], counter, counter.ends + 1, counter.iterations + remaining)
+
+
+def _precedes_item(value: object, count: ItemCount, ignored_ids: set[int]) -> bool:
+    """True if a list has a value, or a tuple with that value, followed by items of the poll."""
+    elements = [value, *(owner for owner in gc.get_referrers(value) if type(owner) is tuple)]
+    identities = set(map(id, elements))
+    for owner in gc.get_referrers(*elements):
+        if type(owner) is list and id(owner) not in ignored_ids and owner is not elements:
+            # Unlike indexing, this is safe if C code is still filling the list. It runs backwards.
+            pairs = pairwise(gc.get_referents(owner))
+            if any(id(earlier) in identities and count(later) for later, earlier in pairs):
+                return True
+    return False
 
 
 def _is_waiting(frame: FrameType, loop: Loop) -> bool:
     return frame.f_lasti == loop.offsets.start
-
-
-def _stack_of(frame: FrameType | None) -> Iterator[FrameType]:
-    while frame is not None:
-        yield frame
-        frame = frame.f_back
 
 
 def _current_task() -> tuple[int, int]:

@@ -5,6 +5,7 @@ A position names its frame by id, because a reference would keep the frame's var
 
 import ast
 import dis
+import linecache
 import sys
 from collections.abc import Iterator
 from functools import lru_cache
@@ -12,7 +13,7 @@ from traceback import walk_tb
 from types import CodeType, FrameType
 from typing import NamedTuple
 
-from millstream._client.application_source import is_sdk_frame, lines_of, parse_file_of
+from millstream._client.frames import is_sdk_frame
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 
 # A frame leaves a loop at these instructions by `break` or `return`. They cannot raise.
@@ -78,10 +79,14 @@ def _line_at(code: CodeType, offset: int) -> int:
 def _loop_around(code: CodeType, line: int, *, is_iterating: bool) -> range | None:
     """Return the lines of the innermost loop that repeats a call in a line. A call that only
     creates the iterable of a ``for`` loop is not repeated by it."""
+    try:
+        module = ast.parse("".join(linecache.getlines(code.co_filename)), code.co_filename)
+    except SyntaxError:  # The file has changed since it was loaded.
+        return None
     loops = []
-    for node in ast.walk(parse_file_of(code)):
+    for node in ast.walk(module):
         if isinstance(node, ast.While | ast.For | ast.AsyncFor):
-            lines = range(node.lineno, lines_of(node.body).stop)
+            lines = range(node.lineno, (node.body[-1].end_lineno or 0) + 1)
             creates = isinstance(node, ast.For) and line < node.body[0].lineno and not is_iterating
             if line in lines and node.lineno >= code.co_firstlineno and not creates:
                 loops.append(lines)

@@ -280,7 +280,8 @@ def leaves_and_reuses_the_variable(records, send):
         send(record)
         if record.offset == 2:
             break
-    record = None
+    record = records[0]
+    assert record
 
 
 def leaves_a_generator_that_sends(records, send):

@@ -21,10 +21,10 @@ class Poll:
 
     def __init__(self):
         self.wanted, self._has_sent, self._loops = RECORDS[::2], False, VirtualLoops()
-        self._loops.note_poll()
 
     def _count(self, value):
-        return sum(map(self._count, value)) if type(value) is list else type(value) is Record
+        is_group = type(value) in (list, tuple)
+        return sum(map(self._count, value)) if is_group else type(value) is Record
 
     def begin(self):
         self._loops.note_block(self._count, 6)
@@ -36,7 +36,7 @@ class Poll:
 
     def is_refused(self):
         in_block = self._loops.is_unfinished_in_block(has_unfinished_iterator=False)
-        return in_block or self._loops.is_unfinished_around_block()
+        return in_block or self._loops.is_unfinished_around_block(self._count, {id(RECORDS)})
 
 
 def send_until(poll, last):
@@ -91,16 +91,45 @@ def test_a_loops_end_is_noticed_under_a_debugger():
     assert verdicts == [False, True, False]
 
 
-def test_a_loop_is_found_from_its_exception_handler():
-    def fails_and_returns(poll):
-        for record in poll.wanted:
-            try:
-                raise KeyError(record)
-            except KeyError:
-                return poll.send()
-        return None
+async def test_a_finished_loop_is_not_around_the_code_that_follows_an_exception_handler():
+    async def nothing():
+        return
+        yield
 
-    assert is_refused(fails_and_returns)
+    poll = Poll()
+    async for _ in nothing():  # The compiler moves the code after this loop.
+        pass
+    for record in reversed(poll.wanted):
+        await asyncio.sleep(0, record)
+    poll.begin()
+    poll.send()
+    assert not poll.is_refused()
+
+
+def test_a_loop_whose_variable_is_reused_for_a_record_is_not_over_the_poll():
+    poll = Poll()
+    for _ in range(1):
+        _, *later = poll.wanted
+        poll.begin()
+        assert (poll.is_refused(), later) == (False, [2, 4])
+
+
+def test_no_loop_is_reported_at_a_debuggers_prompt():
+    verdicts = []
+
+    def prompt(*_):
+        sys.settrace(earlier)
+        verdicts.append(is_refused(send_until, None))
+
+    earlier = sys.gettrace()
+    sys.settrace(prompt)
+    Poll()
+    assert verdicts == [False]
+
+
+def test_no_loop_is_reported_in_code_that_cannot_be_disassembled():
+    source = f"huge = 0x{'f' * 4096}\nfor record in poll.wanted: poll.send(); break"
+    assert not is_refused(lambda poll: exec(source, {"poll": poll}))
 
 
 def test_an_inner_loop_may_be_left_early():
@@ -108,11 +137,19 @@ def test_an_inner_loop_may_be_left_early():
         for _ in "a":
             send_until(poll, 0)
 
+    def in_a_handler(poll):
+        for letter in "a":
+            try:
+                raise KeyError(letter)
+            except KeyError:
+                send_until(poll, 0)
+
     def in_a_while_loop(poll, remaining):
         while remaining.pop():
             send_until(poll, 0)
 
-    assert (is_refused(in_a_for_loop), is_refused(in_a_while_loop, [False, True])) == (False, False)
+    assert (is_refused(in_a_for_loop), is_refused(in_a_handler)) == (False, False)
+    assert not is_refused(in_a_while_loop, [False, True])
 
 
 async def test_an_event_loop_is_no_outer_loop_but_another_task_may_be():
@@ -129,12 +166,12 @@ async def test_an_event_loop_is_no_outer_loop_but_another_task_may_be():
     assert verdicts == [True, False]
 
 
-@pytest.mark.parametrize(("size", "expected"), [(3, True), (6, False)])
-def test_a_block_in_a_loop_needs_the_whole_poll_as_its_element(size, expected):
-    poll = Poll()
-    for group in [RECORDS[:size]]:
+def test_a_block_in_a_loop_over_groups_may_commit_only_the_last_group():
+    poll, verdicts = Poll(), []
+    for number, group in list(enumerate([RECORDS[:2], RECORDS[2:4]])):
         poll.begin()
-        assert (poll.is_refused(), len(group)) == (expected, size)
+        verdicts.append((number, len(group), poll.is_refused()))
+    assert verdicts == [(0, 2, True), (1, 2, False)]
 
 
 def test_a_block_may_begin_in_a_loop_if_it_ends_after_the_loop():

@@ -664,6 +664,19 @@ def test_a_loop_over_the_filtered_polls_of_a_generator_may_commit_each(world):
     assert (world.output(), uncommitted(world)) == (DIGITS[::2], [])
 
 
+def test_a_loop_over_one_record_of_each_poll_may_commit_each(world):
+    def oldest_records(consumer):
+        records = consumer.consume(8, LIMIT_S)
+        yield min(records, key=lambda record: record.value)
+
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        for record in oldest_records(consumer):
+            with producer.transaction(consumer):
+                producer.send(world.sink, record.value)
+    assert (world.output(), uncommitted(world)) == (DIGITS[:1], [])
+
+
 async def test_an_asyncio_block_that_leaves_a_returned_list_early_commits_nothing(world):
     async def process_one_record_of_each_poll(producer, consumer):
         while records := await consumer.consume(8, LIMIT_S):
