@@ -125,9 +125,7 @@ class ConsumerCore:
         self.starting_offsets.pending_commits = self.commits.pending
         self.auto_commit = AutoCommit(self.commits, self.fetcher, self.delivery, config)
         self._renewals = OffsetRenewals(config.group_id)
-        self.transaction_offsets = TransactionOffsets(
-            self.fetcher.partitions, config, self.delivery.record_lists
-        )
+        self.transaction_offsets = TransactionOffsets(self.fetcher.partitions, config)
         # True during ``process``, where only the handler's return makes a record processed.
         self.is_processing = False
         # True during a producer's ``process``, which calls the deserializers itself.

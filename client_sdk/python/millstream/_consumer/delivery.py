@@ -39,11 +39,6 @@ class RecordDelivery:
             ready and any(partition.deliverable for partition in ready)
         )
 
-    def record_lists(self) -> list[list[ConsumerRecord]]:
-        """Return the consumer's own lists that have records of the last poll."""
-        taken = [records for _, records, _ in self._taken]
-        return taken if self.chunk is None else [*taken, self.chunk.records]
-
     def mark_processed(self) -> None:
         """Record that the application has processed all delivered records."""
         if self.chunk is not None:

@@ -27,7 +27,6 @@ class LoopCounter:
 # The keys are the ``id`` of the code, and the offset of the loop's start or exit.
 _by_start: dict[tuple[int, int], LoopCounter] = {}
 _by_exit: dict[tuple[int, int], LoopCounter] = {}
-_probes: list[None] = []
 
 
 def counter_of(code: CodeType, loop: Loop) -> LoopCounter | None:
@@ -57,17 +56,20 @@ def _tool_id() -> int | None:
 
 def _has_events() -> bool:
     """False within another tool's callback, such as at a debugger's prompt."""
-    _probes.clear()
+    earlier = _probes.iterations
     _probe()
-    return bool(_probes)
+    return _probes.iterations > earlier
 
 
 def _probe() -> None:
     """Cause an event."""
 
 
+_probes = LoopCounter(_probe.__code__)
+
+
 def _count_probe(_code: CodeType, _offset: int) -> None:
-    _probes.append(None)
+    _probes.iterations += 1
 
 
 def _count_iteration(code: CodeType, offset: int, _destination: int) -> object:

@@ -68,6 +68,11 @@ class CopyLoopDetector:
         self._held_count: int | None = None
         self._virtual = VirtualLoops() if sys.version_info >= (3, 15) else None
 
+    def note_poll(self) -> None:
+        """Note that a poll is returning items."""
+        if self._virtual is not None:
+            self._virtual.note_poll()
+
     def note_block(self, items: Callable[[], Iterable[object]]) -> None:
         """Note that the caller begins a transaction, perhaps within a loop over these items."""
         if self._virtual is not None:
@@ -94,15 +99,14 @@ class CopyLoopDetector:
         if self._virtual is not None:
             self._virtual.release()
 
-    def is_looping_over(self, items: Iterable[object], own_lists: Iterable[object] = ()) -> bool:
-        """True if a loop has yet to reach one of these items, or was left before it. The
-        application has no access to ``own_lists``."""
+    def is_looping_over(self, items: Iterable[object]) -> bool:
+        """True if a loop has yet to reach one of these items, or was left before it."""
         identities = set(map(id, items))
-        is_looping = self._was_left(identities) or self._is_running(identities, [items, *own_lists])
+        is_looping = self._was_left(identities) or self._is_running(identities)
         self.release()
         return is_looping
 
-    def _is_running(self, identities: set[int], own_lists: list[object]) -> bool:
+    def _is_running(self, identities: set[int]) -> bool:
         self._held = []  # The search would find these iterators.
         self._polls += 1
         if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
@@ -110,7 +114,7 @@ class CopyLoopDetector:
         is_running = any(_is_before(iterator, identities) for iterator in _iterators([None]))
         if not is_running and self._virtual is not None:
             count = partial(_count, identities=identities)
-            is_running = self._virtual.is_unfinished_around_block(count, set(map(id, own_lists)))
+            is_running = self._virtual.is_unfinished_around_block(count)
         self._has_found |= is_running
         return is_running
 

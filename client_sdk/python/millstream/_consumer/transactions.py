@@ -4,7 +4,7 @@ A transaction must contain the output of exactly the records whose offsets it co
 detects the cases in which it would not.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from millstream._client.config import ConsumerConfig
@@ -64,12 +64,9 @@ class TransactionOffsets:
     """Tracks the records that the application has received and no transaction has accounted for."""
 
     def __init__(
-        self,
-        partitions: Mapping[TopicPartition, FetchedPartition],
-        config: ConsumerConfig,
-        own_lists: Callable[[], Iterable[object]],
+        self, partitions: Mapping[TopicPartition, FetchedPartition], config: ConsumerConfig
     ) -> None:
-        self._partitions, self._own_lists = partitions, own_lists
+        self._partitions = partitions
         self.activity = Activity(on_begin=self._note_block)
         # The application's progress in the last poll, if that has returned lists.
         self.progress: PollProgress | None = None
@@ -138,6 +135,7 @@ class TransactionOffsets:
             return lists
         self.progress = progress = PollProgress(self.activity)
         self._settled, self._whole_poll_in = {}, -1
+        self._copy_loops.note_poll()
         self.activity.on_output = lambda: self._copy_loops.hold_running(progress.copied_items())
         return list(map(progress.watch, lists))
 
@@ -302,7 +300,7 @@ class TransactionOffsets:
         if len(rest) == progress.size and self._stalled_polls >= _STALLED_POLLS_MAX:
             raise UnclearProgressError(_STALLED)
         copied = self._unsettled(progress.copied_items()) if ends_block and not rest else []
-        if copied and self._copy_loops.is_looping_over(copied, self._own_lists()):
+        if copied and self._copy_loops.is_looping_over(copied):
             raise UnclearProgressError("a loop over a copy of the poll has not reached its end")
         progress.hold(rest)
         return rest

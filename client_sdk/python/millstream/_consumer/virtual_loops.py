@@ -2,12 +2,15 @@
 
 No interface exposes the list and the index of such a loop. This module therefore recognizes a loop
 over a poll by the records in its variables, and counts its iterations from then on. The loop is
-finished when it reaches its end, or when these iterations have been enough for the whole poll.
+finished when it reaches its end, or when these iterations have been enough for the whole poll. A
+``break`` or a commit in the last iteration can thus be refused, if a filter has dropped records.
 
-A correct program must never fail, so a doubtful loop counts as finished. A loop is doubtful if:
+A program that finishes its loops must never fail, so a doubtful loop counts as finished:
 
-- It reassigns its variable, or sends its first output from an exception handler.
-- Another loop within the transaction's block is around it, and may be doing the work.
+- Its body assigns to its variable, even in a comprehension.
+- It sends its first output from an exception handler, or after an ``async for`` in its body.
+- It is around the transaction's block, and takes groups of records from a tuple.
+- Another loop within the block is around it, and may be doing the work.
 - It sends from another task or thread than the block's, or another worker ends the same loop.
 - ``sys.monitoring`` is unavailable, or the bytecode cannot be read.
 """
@@ -16,11 +19,10 @@ import asyncio
 import gc
 import sys
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from itertools import dropwhile, pairwise, takewhile
 from operator import eq
-from traceback import walk_stack
 from types import FrameType
 from typing import Any, NamedTuple
 
@@ -38,8 +40,8 @@ type ItemCount = Callable[[Any], int]
 class _Run(NamedTuple):
     """One run of a loop over a poll."""
 
-    # The value of a variable when the run was found, which is or contains items.
-    value: Any
+    # The groups of items that its variables had when the run was found.
+    groups: list[object]
     counter: LoopCounter
     # The counter reaches these values when the run has ended, or has had enough iterations.
     ends: int
@@ -58,6 +60,8 @@ class VirtualLoops:
     """The loops around a transaction's block, and within it around the poll's first output."""
 
     def __init__(self) -> None:
+        # The instructions that were running at the poll, as ``id`` of the code and offset.
+        self._at_poll: set[tuple[int, int]] = set()
         self._block_task: tuple[int, int] | None = None
         self._around_block: list[Loop] = []
         self._runs_around_block: list[_Run] = []
@@ -65,13 +69,19 @@ class VirtualLoops:
         self._depth: int | None = None
         self._run_in_block: _Run | None = None
 
+    def note_poll(self) -> None:
+        """Note a poll. A loop that is waiting for it is a loop over polls, not over records."""
+        # A blocking consumer polls in a thread of its own.
+        frames = (frame for top in sys._current_frames().values() for frame in _stack_of(top))
+        self._at_poll = {(id(frame.f_code), frame.f_lasti) for frame in frames}
+
     def note_block(self, count: ItemCount, size: int) -> None:
         """Note that the caller begins a transaction. The poll has ``size`` items."""
         if (running := _running_loops()) is None:
             self._block_task, self._runs_around_block = None, []
             return
         self._block_task, self._around_block = _current_task(), [loop for _, loop in running]
-        runs = (_run_of(frame, loop, count, size) for frame, loop in running if size)
+        runs = (self._run_of(frame, loop, count, size) for frame, loop in running if size)
         self._runs_around_block = list(filter(None, runs))
 
     def note_output(self, count: ItemCount, size: int) -> None:
@@ -83,7 +93,7 @@ class VirtualLoops:
         # While a loop waits for a generator, the generator's own loop is doing the work.
         in_block = list(dropwhile(lambda pair: _is_waiting(*pair), running[shared:]))
         self._depth = len(in_block)
-        self._run_in_block = _run_of(*in_block[0], count, size) if in_block else None
+        self._run_in_block = self._run_of(*in_block[0], count, size) if in_block else None
 
     def release(self) -> None:
         """Forget the loops over the last poll."""
@@ -97,18 +107,30 @@ class VirtualLoops:
             return has_stopped
         return not run.has_reached_all and (has_stopped or not run.has_ended)
 
-    def is_unfinished_around_block(self, count: ItemCount, ignored_ids: set[int]) -> bool:
-        """True if the block is within a loop over a list that has more items. Other loops may
-        receive a whole poll as each element. This can take two passes over all objects."""
-        runs = (
-            run for run in self._runs_around_block if not (run.has_ended or run.has_reached_all)
+    def is_unfinished_around_block(self, count: ItemCount) -> bool:
+        """True if the block is within an unfinished loop over the poll's items, or over groups of
+        them. The search for another group takes two passes over all objects."""
+        return any(
+            not (run.has_ended or run.has_reached_all)
+            and all(_precedes_another(group, count) for group in run.groups)
+            for run in self._runs_around_block
         )
-        return any(_precedes_item(run.value, count, ignored_ids) for run in runs)
+
+    def _run_of(self, frame: FrameType, loop: Loop, count: ItemCount, size: int) -> _Run | None:
+        has_polled = (id(frame.f_code), loop.offsets.start) in self._at_poll
+        if has_polled or frame.f_lasti not in loop.offsets:
+            return None
+        values = list(filter(count, (_value_of(name, frame) for name in loop.variables)))
+        if not values or (counter := counter_of(frame.f_code, loop)) is None:
+            return None
+        groups = [value for value in values if type(value) in (list, tuple)]
+        remaining = size - sum(map(count, values))
+        return _Run(groups, counter, counter.ends + 1, counter.iterations + remaining)
 
 
 def _running_loops() -> list[tuple[FrameType, Loop]] | None:
     """Return the application's loops that have led to this call, the outermost first."""
-    frames = [frame for frame, _ in walk_stack(sys._getframe(1)) if not is_sdk_frame(frame)]
+    frames = [frame for frame in _stack_of(sys._getframe(1)) if not is_sdk_frame(frame)]
     try:
         return [
             (frame, loop)
@@ -120,27 +142,24 @@ def _running_loops() -> list[tuple[FrameType, Loop]] | None:
         return None
 
 
-def _run_of(frame: FrameType, loop: Loop, count: ItemCount, size: int) -> _Run | None:
-    if frame.f_lasti not in loop.offsets:
-        return None
-    values = list(filter(count, (_value_of(name, frame) for name in sorted(loop.variables))))
-    if not values or (counter := counter_of(frame.f_code, loop)) is None:
-        return None
-    remaining = size - sum(map(count, values))
-    return _Run(values[0], counter, counter.ends + 1, counter.iterations + remaining)
-
-
-def _precedes_item(value: object, count: ItemCount, ignored_ids: set[int]) -> bool:
-    """True if a list has a value, or a tuple with that value, followed by items of the poll."""
-    elements = [value, *(owner for owner in gc.get_referrers(value) if type(owner) is tuple)]
+def _precedes_another(group: object, count: ItemCount) -> bool:
+    """True if a list has a group, or a pair with that group, followed by items of the poll.
+    Otherwise, the group may be all that a filter has left of the poll."""
+    elements = [group, *(owner for owner in gc.get_referrers(group) if type(owner) is tuple)]
     identities = set(map(id, elements))
     for owner in gc.get_referrers(*elements):
-        if type(owner) is list and id(owner) not in ignored_ids and owner is not elements:
+        if type(owner) is list and owner is not elements:
             # Unlike indexing, this is safe if C code is still filling the list. It runs backwards.
             pairs = pairwise(gc.get_referents(owner))
             if any(id(earlier) in identities and count(later) for later, earlier in pairs):
                 return True
     return False
+
+
+def _stack_of(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
 
 
 def _is_waiting(frame: FrameType, loop: Loop) -> bool:

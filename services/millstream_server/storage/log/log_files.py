@@ -224,7 +224,8 @@ class LogFiles:
             raise self.error_for("rolling a segment", error) from error
 
     def roll_if(self, is_due: Callable[[], bool]) -> bool:
-        """Take the lock, and roll if that is due. Returns True if so. Raises StorageError."""
+        """Take the lock, and roll if that is due. Returns True if it has rolled. ``is_due`` may
+        first be called without the lock. Raises StorageError."""
         if self.segments.is_new and is_due():
             self._sync_names()  # An append on the event loop would wait for a sync under the lock.
         with self.lock:

@@ -21,6 +21,7 @@ class Poll:
 
     def __init__(self):
         self.wanted, self._has_sent, self._loops = RECORDS[::2], False, VirtualLoops()
+        self._loops.note_poll()
 
     def _count(self, value):
         is_group = type(value) in (list, tuple)
@@ -36,7 +37,7 @@ class Poll:
 
     def is_refused(self):
         in_block = self._loops.is_unfinished_in_block(has_unfinished_iterator=False)
-        return in_block or self._loops.is_unfinished_around_block(self._count, {id(RECORDS)})
+        return in_block or self._loops.is_unfinished_around_block(self._count)
 
 
 def send_until(poll, last):

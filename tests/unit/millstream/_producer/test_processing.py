@@ -666,8 +666,8 @@ def test_a_loop_over_the_filtered_polls_of_a_generator_may_commit_each(world):
 
 def test_a_loop_over_one_record_of_each_poll_may_commit_each(world):
     def oldest_records(consumer):
-        records = consumer.consume(8, LIMIT_S)
-        yield min(records, key=lambda record: record.value)
+        ordered = sorted(consumer.consume(8, LIMIT_S), key=lambda record: record.value)
+        yield ordered[0]
 
     world.feed(*DIGITS)
     with world.producer() as producer, world.consumer() as consumer:
