@@ -7,6 +7,7 @@ import json
 import pickle
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import nullcontext, suppress
 from types import SimpleNamespace
@@ -554,6 +555,21 @@ def each_partition(records, block, send):
         whole_sorted(group, block, send)
 
 
+def each_key(records, block, send):
+    groups = defaultdict(list)
+    for record in records:
+        groups[record.partition].append(record)
+    for key in groups:
+        whole_sorted(groups[key], block, send)
+
+
+def whole_by_key(records, block, send):
+    groups = {record.value: [record] for record in records}
+    with block():
+        for key in groups:
+            send(groups[key][0])
+
+
 def each_index(records, block, send):
     for index in range(len(records)):
         with block():
@@ -593,13 +609,18 @@ def run(program, world, producer, consumer, records, *, crash_at=None):
 PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
 WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
-WHOLE += [whole_with_an_inner_break, whole_before_another_loop, whole_from_a_generator]
+WHOLE += [
+    whole_with_an_inner_break,
+    whole_before_another_loop,
+    whole_from_a_generator,
+    whole_by_key,
+]
 WHOLE += [whole_beside_another_copy, whole_with_a_retry, whole_with_a_retry_in_a_function]
 WHOLE += [whole_from_a_returned_list, whole_with_a_loop_for_each_record, whole_beside_a_nested_copy]
 UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
 UNKNOWN += [each_sorted, each_filtered, each_partition, break_in_a_copy, error_in_an_aged_copy]
 UNKNOWN += [plain_break_in_a_copy, error_in_an_unnamed_aged_copy, each_group_of_a_list]
-UNKNOWN += [break_in_a_returned_list, break_in_a_slice_of_a_copy, break_before_a_report]
+UNKNOWN += [break_in_a_returned_list, break_in_a_slice_of_a_copy, break_before_a_report, each_key]
 
 
 @pytest.mark.parametrize("program", PARTIAL)
