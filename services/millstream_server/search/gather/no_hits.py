@@ -92,7 +92,8 @@ def _causes(query: str) -> Iterator[_Cause]:
             continue
         need = needs[-1]
         if isinstance(term, Equals) and need.name in _SOURCES:
-            advice = f"Check the spelling. A count by {as_code(need.name)} lists the values."
+            listing = f"A count by {as_code(need.name)} lists the values."
+            advice = f"Check the spelling and the time range. {listing}"
             yield _Cause((need.probe,), text, f"has {as_code(text)}. {advice}")
         if isinstance(term, Equals) and need.name == KEY and "{" not in text:
             advice = "Some keys are JSON objects, whose members are named as in `@key.id=7`."

@@ -22,7 +22,7 @@ async def hints_of(query, lines=(*[SHOP] * 100, CRON), **fields):
             "service=cron status>=500",
             "that matches `service=cron` has a number in the field `status`.",
         ),
-        ("service=corn level=info", "has `service=corn`. Check the spelling."),
+        ("service=corn level=info", "has `service=corn`. Check the spelling and the time range."),
         ("service=cron zone=a", "has the field `zone`."),
     ],
 )

@@ -201,7 +201,7 @@ def test_the_corrected_command_has_no_secrets(piped):
         (["logs.*", "servce!=a"], 0, "has the field `servce`. Did you mean `service`?"),
         (["logs.*", "--count-by", "servce", "--every", "1d"], 0, "Did you mean `service`?"),
         (["logs.*", "hi OR service:a"], 0, None),
-        (["logs.*", "service=c level=info"], 1, "has `service=c`. Check the spelling."),
+        (["logs.*", "service=c level=info"], 1, "has `service=c`. Check the spelling and"),
         (["logs.*", "service=a level=fatal"], 1, None),
         (["logs.*", "service=a boom ValueError"], 1, None),
         (["logs.*", "logs.b"], 1, None),

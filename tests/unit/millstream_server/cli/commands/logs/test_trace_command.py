@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import replace
+from dataclasses import replace
 
 import pytest
 
@@ -166,6 +167,14 @@ def test_mcp_names_the_slowest_and_the_failed_step_beyond_its_page(address):
     assert "OBEY" not in response.notes
     following = asyncio.run(follow(address, **response.continuation()))
     assert [row["depth"] for row in following.rows] == [1, 1, 1, 2, 0, 1]
+
+
+def test_a_link_within_the_trace_names_the_span_instead_of_the_trace(address):
+    found = millstream.search_trace(BATCH, bootstrap_servers=address)
+    row = next(row for row in found if row.links)
+    linked = replace(row, links=(replace(row.links[0], span_id=row.span_id),))
+    lines = [painted(line, False) for line in waterfall(replace(found, rows=(linked,)), 80)]
+    assert f"→ span {row.span_id} of this trace" in map(str.strip, lines)
 
 
 def test_events_and_links_are_in_the_waterfall_in_json_and_in_mcp(address, run):
