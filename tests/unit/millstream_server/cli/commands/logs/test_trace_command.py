@@ -3,7 +3,6 @@
 import asyncio
 import json
 from dataclasses import replace
-from dataclasses import replace
 
 import pytest
 
