@@ -105,7 +105,7 @@ def test_a_lower_retention_shows_how_much_it_deletes(page, admin, producer):
     visit(page, "topics/shortened?tab=settings")
     dialog = open_dialog(page, "Change retention.ms")
     field(dialog, "Value").fill("1")
-    expect(dialog).to_contain_text("This value deletes about 3 records")
+    expect(dialog).to_contain_text(re.compile(r"deletes about \d+ B of records \(3 offsets\)"))
 
 
 @pytest.mark.full
@@ -128,17 +128,38 @@ def test_a_record_is_sent_to_an_added_partition(page, admin):
         expect(definition(page, name)).to_have_text(value)
 
 
+def test_a_count_that_includes_aborted_records_and_markers_is_labeled_as_offsets(
+    page, cluster, admin
+):
+    admin.create_topics([NewTopic("transacted", 1)])
+    with Producer(bootstrap_servers=cluster.bootstrap_servers, transactional_id="t") as producer:
+        producer.init_transactions()
+        for finish in (producer.abort_transaction, producer.commit_transaction):
+            producer.begin_transaction()
+            producer.send_and_wait("transacted", "line")
+            finish()
+    hint = re.compile("transaction markers and aborted or compacted records")
+    visit(page, "topics", filter="transacted")
+    expect(page.get_by_role("columnheader").nth(3)).to_have_text("Offsets")
+    expect(page.get_by_role("columnheader").nth(3)).to_have_attribute("title", hint)
+    expect(cells(rows(page, "topics")).nth(3)).to_have_text("4")
+    visit(page, "topics/transacted", tab="overview")
+    expect(definition(page, "Offsets")).to_have_text("4")
+    expect(page.get_by_text(hint)).to_be_visible()
+    expect(open_dialog(page, "Delete")).to_contain_text("its records (4 offsets, ")
+
+
 def test_trimming_deletes_the_records_that_its_preview_counts(page, admin, producer):
     fill(admin, producer, "trimmed", 5)
     visit(page, "topics/trimmed", tab="overview")
-    expect(definition(page, "Records")).to_have_text("5")
+    expect(definition(page, "Offsets")).to_have_text("5")
     dialog = open_dialog(page, "Trim")
     expect(dialog).to_contain_text("There are no such records.")
     button(dialog, "All records").click()
-    expect(dialog).to_contain_text("This deletes 5 of 5 records")
+    expect(dialog).to_contain_text("This deletes the records at 5 of 5 offsets")
     producer.send_and_wait("trimmed", "line 5")
     submit(dialog, "Delete the records", confirm="trimmed")
-    expect(definition(page, "Records")).to_have_text("1")
+    expect(definition(page, "Offsets")).to_have_text("1")
     link(page, "Search and chart").click()
     expect(messages(page)).to_have_text(numbered(5))
 

@@ -28,11 +28,11 @@ def test_a_topic_shows_its_archive_and_why_its_uploads_have_stopped(page):
     visit(page, "topics/logs", tab="overview")
     expect(definition(page, "In the archive")).to_contain_text("B")
     expect(definition(page, "Upload lag")).to_be_visible()
-    expect(open_dialog(page, "Delete")).to_contain_text(f"This includes {RECORDS} records")
+    expect(open_dialog(page, "Delete")).to_contain_text(f"({RECORDS} offsets) in the archive")
 
 
 def test_a_lower_retention_counts_the_records_of_both_tiers(page):
     visit(page, "topics/logs", tab="settings")
     dialog = open_dialog(page, "Change retention.ms")
     field(dialog, "Value").fill("1")
-    expect(dialog).to_contain_text(f"deletes about {2 * RECORDS} records")
+    expect(dialog).to_contain_text(f"of records ({2 * RECORDS} offsets) now")

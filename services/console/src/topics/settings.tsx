@@ -141,7 +141,7 @@ function SettingDialog({
         <Notice tone="warning">
           This setting decides which records are kept. Deleted records cannot be restored.
           {!!lost?.recordCount &&
-            ` This value deletes ${lost.missingPartitionCount ? "at least" : "about"} ${counted(lost.recordCount, "record")} (${bytes(lost.sizeBytes)}) now.`}
+            ` This value deletes ${lost.missingPartitionCount ? "at least" : "about"} ${bytes(lost.sizeBytes)} of records (${counted(lost.recordCount, "offset")}) now.`}
           {!!lost?.missingPartitionCount &&
             ` There is no estimate for ${counted(lost.missingPartitionCount, "partition")}.`}
         </Notice>

@@ -6,6 +6,10 @@ import { Badge } from "../ui/layout";
 import { Notice } from "../ui/notices";
 import { UploadBadge } from "./tiers";
 
+/** Explains `recordCount`, which is the length of the partitions' offset ranges. */
+export const OFFSETS_HINT =
+  "Offsets also count transaction markers and aborted or compacted records, so consumers may read fewer records.";
+
 export function TopicBadge({ topic }: { topic: TopicUsage }) {
   if (topic.offlinePartitionCount)
     return <Badge tone="bad">{topic.offlinePartitionCount} offline</Badge>;
@@ -21,7 +25,7 @@ export function MissingBrokers({ ids }: { ids: number[] }) {
   return (
     <Notice tone="warning">
       {ids.length > 1 ? `Brokers ${listed(ids)} do` : `Broker ${ids[0]} does`} not respond, so
-      records, sizes and rates may be too low.
+      offset counts, sizes and rates may be too low.
     </Notice>
   );
 }

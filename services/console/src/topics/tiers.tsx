@@ -59,7 +59,7 @@ export function ArchiveSize({ archive }: { archive: ArchiveUsage }) {
     <Stat
       name="In the archive"
       value={bytes(archive.sizeBytes)}
-      note={counted(archive.recordCount, "record")}
+      note={counted(archive.recordCount, "offset")}
     />
   );
 }

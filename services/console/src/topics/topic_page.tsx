@@ -26,7 +26,7 @@ import { PartitionMap } from "./partition_map";
 import { RecordsTab } from "./records/records_tab";
 import { logsParams, selectionOf } from "./records/selection";
 import { Settings } from "./settings";
-import { MissingBrokers, TopicBadge } from "./status";
+import { MissingBrokers, OFFSETS_HINT, TopicBadge } from "./status";
 import { ArchiveSize, UploadLag, UploadProblem } from "./tiers";
 
 const PARENT = { page: "topics", title: "Topics" };
@@ -129,6 +129,7 @@ export function TopicPage({ name }: { name: string }) {
                 <MissingBrokers ids={missing} />
                 <UploadProblem usage={usage} />
                 <Figures usage={usage} />
+                <p className="search-note">{OFFSETS_HINT}</p>
                 <PartitionMap topic={topic} usage={usage} />
                 {seesGroups && <Groups name={name} />}
                 {seesGroups && <Queues name={name} />}
@@ -158,7 +159,7 @@ function Figures({ usage }: { usage: TopicUsage }) {
   return (
     <Stats>
       <Stat
-        name="Records"
+        name="Offsets"
         value={count(usage.recordCount)}
         note={`in ${counted(usage.partitionCount, "partition")}`}
       />

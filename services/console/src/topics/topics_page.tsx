@@ -13,7 +13,7 @@ import { Empty, Loaded } from "../ui/states";
 import { type Column, FilterBox, Table, useFilter } from "../ui/table";
 import { CreateDialog } from "./dialogs/create_dialog";
 import { ReaderLinks } from "./readers";
-import { MissingBrokers, TopicBadge } from "./status";
+import { MissingBrokers, OFFSETS_HINT, TopicBadge } from "./status";
 import { archiveColumns } from "./tiers";
 
 export function TopicsPage() {
@@ -76,7 +76,8 @@ function TopicList({ all }: { all: TopicUsage[] }) {
       cell: (topic) => topic.replicationFactor,
     },
     {
-      title: "Records",
+      title: "Offsets",
+      hint: OFFSETS_HINT,
       numeric: true,
       minor: true,
       sortKey: (topic) => topic.recordCount,

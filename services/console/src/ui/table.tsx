@@ -13,6 +13,8 @@ type SortKey = string | number | bigint | undefined;
 
 export interface Column<T> {
   title: string;
+  /** Explains the title in a tooltip. */
+  hint?: string;
   cell: (row: T) => ReactNode;
   sortKey?: (row: T) => SortKey;
   /** Numbers are aligned to the right, and sorted in descending order first. */
@@ -108,6 +110,7 @@ export function Table<T>({ name, columns, rows, rowKey, empty, merged, ...props 
                 <th
                   key={columns.indexOf(column)}
                   className={classOf(column)}
+                  title={column.hint}
                   aria-sort={
                     column === sortedBy ? (sign > 0 ? "ascending" : "descending") : undefined
                   }

@@ -8,7 +8,7 @@ import type { TopicDialogProps } from "./props";
 
 export function DeleteDialog({ topic, usage, isUsageComplete, onClose }: TopicDialogProps) {
   const records = isUsageComplete
-    ? `${counted(usage.recordCount, "record")} (${bytes(usage.sizeBytes)}${usage.archive ? " on disk" : ""})`
+    ? `records (${counted(usage.recordCount, "offset")}, ${bytes(usage.sizeBytes)}${usage.archive ? " on disk" : ""})`
     : "records";
   async function remove() {
     await visible(metadata.deleteTopic({ topicId: topic.topicId }));
@@ -26,8 +26,8 @@ export function DeleteDialog({ topic, usage, isUsageComplete, onClose }: TopicDi
       <p>This deletes the topic and its {records}, and cannot be undone.</p>
       {!!usage.archive?.recordCount && (
         <Notice tone="warning">
-          This includes {counted(usage.archive.recordCount, "record")} (
-          {bytes(usage.archive.sizeBytes)}) in the archive.
+          This includes {bytes(usage.archive.sizeBytes)} of records (
+          {counted(usage.archive.recordCount, "offset")}) in the archive.
         </Notice>
       )}
       <ReadersWarning topic={topic.name} />

@@ -66,7 +66,7 @@ export function TrimDialog({ topic, usage, onClose }: TopicDialogProps) {
       beforeOffset,
     }));
     checkResults((await broker.deleteRecords({ deletions })).results);
-    return `Deleted ${counted(deleted, "record")} from ${topic.name}.`;
+    return `Deleted the records at ${counted(deleted, "offset")} from ${topic.name}.`;
   }
 
   return (
@@ -99,10 +99,10 @@ export function TrimDialog({ topic, usage, onClose }: TopicDialogProps) {
           {(partitions) =>
             deleted ? (
               <Notice tone="warning">
-                This deletes {count(deleted)} of{" "}
+                This deletes the records at {count(deleted)} of{" "}
                 {counted(
                   sum(partitions, (one) => one.end - one.start),
-                  "record",
+                  "offset",
                 )}
                 {usage.archive && ", also from the archive"}, and cannot be undone.
               </Notice>
