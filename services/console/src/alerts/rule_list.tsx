@@ -11,6 +11,7 @@ import { Card } from "../ui/layout";
 import { withCode } from "../ui/notices";
 import { Empty, Loaded } from "../ui/states";
 import { type Column, FilterBox, Table, useFilter } from "../ui/table";
+import { watchesLines } from "./kinds";
 import { type StoredAlert, useAlerts } from "./queries";
 import { StateBadges, stateOf } from "./state";
 import { conditionOf, groupText, measureText } from "./wording";
@@ -86,9 +87,14 @@ export function RuleList() {
   );
 }
 
-/** Names the first groups, or returns an empty string for a rule without groups. */
+/** Only a rule on consumers or health has sentences. The value already shows their severity. */
+function firingText({ group, message }: AlertFiring): string {
+  return message.replace(/^(Warning|Critical): /, "") || groupText(group);
+}
+
+/** Describes the first groups, or returns an empty string for a rule without groups. */
 function groupsText(firings: AlertFiring[], total: number): string {
-  const groups = firings.slice(0, GROUPS_MAX).map(({ group }) => groupText(group));
+  const groups = firings.slice(0, GROUPS_MAX).map(firingText);
   if (!groups.some(Boolean)) return "";
   const more = total - groups.length;
   return groups.join("; ") + (more > 0 ? ` and ${count(more)} more` : "");
@@ -97,6 +103,8 @@ function groupsText(firings: AlertFiring[], total: number): string {
 function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
   const firing = status && groupsText(status.firing, status.firingTotal);
   const pending = status && groupsText(status.pending, status.pendingTotal);
+  // A backtick in the value of a log field does not mark code.
+  const show = watchesLines(rule.kind) ? String : withCode;
   // The rule's page has all warnings.
   const [warning, ...others] = status?.warnings ?? [];
   return (
@@ -105,8 +113,8 @@ function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
         {rule.name}
       </a>
       <small>{escaped(conditionOf(rule))}</small>
-      {firing && <small className="bad">{firing}</small>}
-      {pending && <small className="warning">Pending: {pending}</small>}
+      {firing && <small className="bad">{show(firing)}</small>}
+      {pending && <small className="warning">Pending: {show(pending)}</small>}
       {status?.error && <small className="warning">{withCode(sentence(status.error))}</small>}
       {status?.deliveryError && (
         <small className="warning">Cannot notify {withCode(status.deliveryError)}</small>

@@ -16,13 +16,17 @@ export function stateOf({ status }: Alert) {
   return (status && STATES[status.state]) ?? UNKNOWN;
 }
 
+/** True if the condition holds for a group that has not yet waited long enough to fire. */
+export function isPending({ status }: Alert): boolean {
+  return !!status?.pendingTotal;
+}
+
 export function StateBadges({ alert }: { alert: Alert }) {
   const { title, tone } = stateOf(alert);
-  const isPending = !!alert.status?.pendingTotal;
   return (
     <span className="alert-badges">
-      {!(isPending && tone === "ok") && <Badge tone={tone}>{title}</Badge>}
-      {isPending && <Badge tone="warning">Pending</Badge>}
+      {!(isPending(alert) && tone === "ok") && <Badge tone={tone}>{title}</Badge>}
+      {isPending(alert) && <Badge tone="warning">Pending</Badge>}
       {alert.mutedUntilMs > 0 && <Badge tone="neutral">Muted</Badge>}
     </span>
   );

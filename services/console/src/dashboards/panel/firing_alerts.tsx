@@ -1,8 +1,9 @@
-/** The rules that fire now, and those whose state is not known to be good. */
+/** The rules that fire now or are pending, and those whose state is not known to be good. */
 
 import { AlertState } from "@millstream/v1/alert_service_pb";
 import { useAlerts } from "../../alerts/queries";
 import { RULE_COLUMNS } from "../../alerts/rule_list";
+import { isPending } from "../../alerts/state";
 import { href } from "../../route";
 import { counted } from "../../text/numbers";
 import { Loaded } from "../../ui/states";
@@ -14,7 +15,9 @@ export function FiringAlerts({ name }: { name: string }) {
   return (
     <Loaded query={useAlerts("", { refetchInterval: REFRESH_MS })}>
       {(all) => {
-        const urgent = all.filter(({ status }) => status?.state !== AlertState.OK);
+        const urgent = all.filter(
+          (alert) => alert.status?.state !== AlertState.OK || isPending(alert),
+        );
         if (urgent.length) {
           return (
             <Table

@@ -1,0 +1,56 @@
+"""The console's pages after a broker and the leader of the metadata quorum have died."""
+
+import pytest
+from playwright.sync_api import expect
+
+from millstream import Admin, AlertRule, NewTopic, Producer
+from millstream_server.local_cluster import LocalCluster
+from tests.console.pages import link, panel, visit
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.full
+
+DEAD_BROKER = 6
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    config = {"console.enable": True, "alerts.interval.ms": 1000, "flush.mode": "page_cache"}
+    with LocalCluster.create(tmp_path_factory.mktemp("data"), coordinators=1, config=config) as run:
+        run.start()
+        client = {"bootstrap_servers": run.bootstrap_servers}
+        with Admin(**client) as admin, Producer(**client) as producer:
+            admin.create_topics([NewTopic("orders", 3)])
+            admin.apply_alerts([AlertRule("patient", kind="health", for_ms=3_600_000)])
+            wait_until(lambda: admin.describe_alert("patient").state == "ok")
+            dead = (admin.describe_quorum().leader_id, DEAD_BROKER)
+            for node in run.plan.nodes:
+                if node.node_id in dead:
+                    run.kill(node.name)
+            producer.send_and_wait("orders", "late", partition=0)
+        yield run
+
+
+@pytest.fixture
+def firing_rule(cluster):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_alert(AlertRule("prompt", kind="health"))
+        yield "prompt"
+        admin.delete_alert("prompt")
+
+
+def test_the_overview_lists_a_pending_rule_instead_of_calling_it_ok(page):
+    visit(page, "dashboards/Overview")
+    alerts = panel(page, "Firing alerts")
+    expect(link(alerts, "patient")).to_be_visible()
+    expect(alerts.locator(".alert-badges")).to_have_text("Pending")
+    expect(alerts).to_contain_text(f"broker {DEAD_BROKER} is down")
+    expect(alerts).not_to_contain_text("OK")
+
+
+def test_the_overview_describes_a_firing_health_rule_in_sentences(page, firing_rule):
+    visit(page, "dashboards/Overview")
+    row = panel(page, "Firing alerts").get_by_role("row").filter(has=link(page, firing_rule))
+    expect(row).to_contain_text("Firing")
+    expect(row).to_contain_text(f"broker {DEAD_BROKER} is down")
+    expect(row).not_to_contain_text("finding=")
