@@ -5,7 +5,7 @@ from playwright.sync_api import expect
 
 from millstream import Admin, AlertRule, NewTopic, Producer
 from millstream_server.local_cluster import LocalCluster
-from tests.console.pages import link, panel, visit
+from tests.console.pages import cells, link, panel, rows, visit
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
@@ -54,3 +54,12 @@ def test_the_overview_describes_a_firing_health_rule_in_sentences(page, firing_r
     expect(row).to_contain_text("Firing")
     expect(row).to_contain_text(f"broker {DEAD_BROKER} is down")
     expect(row).not_to_contain_text("finding=")
+
+
+def test_a_voter_that_the_new_leader_has_never_reached_has_no_position(page):
+    visit(page, "cluster")
+    voters = rows(page, "voters")
+    expect(cells(voters.filter(has_text="Leader")).nth(4)).to_have_text("0")
+    dead = cells(voters.filter(has_text="Not connected"))
+    expect(dead.nth(3)).to_have_text("–")
+    expect(dead.nth(4)).to_have_text("–")

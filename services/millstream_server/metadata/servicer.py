@@ -208,7 +208,8 @@ def _quorum_message(
             node.connected = node_id == status.node_id or (other is not None and other.is_up)
             if node_id == status.node_id:
                 node.last_index = status.last_index
-            elif other is not None and status.is_leader:
+            elif other is not None and status.is_leader and other.match_index:
+                # A new leader starts each match index at 0, until the member confirms an entry.
                 node.last_index = other.match_index
             if status.is_leader and node.HasField("last_index"):
                 node.lag = max(0, status.last_index - node.last_index)
