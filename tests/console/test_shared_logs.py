@@ -59,6 +59,18 @@ def test_a_user_who_may_read_nothing_is_not_told_that_there_are_no_logs(page, se
     expect(heading(page, "There are no logs that you may read")).to_be_visible()
 
 
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [("dashboards/Overview", LEFT_OUT), ("logs?topics=@logs", "no logs that you may read")],
+    ids=["overview", "logs"],
+)
+def test_a_user_who_may_read_no_logs_is_not_advised_to_send_some(page, secured, path, text):
+    visit(page, path)
+    sign_in(page, secured.token("outsider", ("READ", "topic:other")))
+    expect(page.get_by_text(text)).to_be_visible()
+    expect(page.get_by_text("millstream ship")).to_have_count(0)
+
+
 def test_a_colleague_runs_a_search_from_the_default_view_on_their_own_topics(page, secured):
     visit(page, "logs", q="request_id=7f3a")
     sign_in(page, secured.token("author", SHOP))

@@ -5,8 +5,10 @@ import {
   DashboardPanelKind as Kind,
 } from "@millstream/v1/dashboard_service_pb";
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
+import { AclOperation } from "@millstream/v1/security_service_pb";
 import { memo } from "react";
 import { sentence } from "../../api/failure";
+import { useMayOn } from "../../api/permissions";
 import { isAboutHiddenTopics } from "../../logs/model/hidden_topics";
 import { ScanNotices } from "../../logs/results/scan_states";
 import { unreadableSummary } from "../../logs/search/remarks";
@@ -25,6 +27,8 @@ const NO_DURATIONS =
 // Each search samples other fields, so the warnings of two panels would differ only in these.
 const FIELD_EXAMPLES = / (Their fields|Fields with numbers) include .*/;
 const HIDDEN_TOPICS = "The figures cover the topics that you may read. Others are left out.";
+/** The default topic of `millstream ship`. */
+const SHIP_TOPIC = "logs";
 
 interface Props {
   panel: DashboardPanel;
@@ -116,7 +120,11 @@ function Cut({ progress, part }: Result) {
 
 function NoTopics({ progress }: { progress: SearchProgress }) {
   const reasons = [...new Set([...progress.warnings, ...progress.hints])].map(sentence);
-  const text = `${reasons.join(" ") || "There are no logs yet."} Send lines with \`millstream ship\`.`;
+  // Sending lines does not help a user who lacks the permission to read them.
+  const mayRead = useMayOn("topics", SHIP_TOPIC)(AclOperation.READ);
+  const canHelp = mayRead && !progress.warnings.some(isAboutHiddenTopics);
+  const advice = canHelp ? " Send lines with `millstream ship`." : "";
+  const text = `${reasons.join(" ") || "There are no logs yet."}${advice}`;
   return (
     <>
       <PageNotice tone="info" text={text} />

@@ -5,6 +5,7 @@ import type { Failure } from "../../api/failure";
 import type { Params } from "../../route";
 import { Button } from "../../ui/button";
 import { Empty, Skeleton } from "../../ui/states";
+import { isAboutHiddenTopics } from "../model/hidden_topics";
 import { ALL_SPANS } from "../model/spans";
 import { ALL_TIME, type Spec } from "../model/spec";
 import type { RunningSearch } from "../search/use_search";
@@ -30,8 +31,10 @@ export function NoHits({ spec, search, onChange }: Props) {
       </Empty>
     );
   }
+  const foundNoTopic = activity === "idle" && progress?.partitionsTotal === 0;
+  const areAllHidden = foundNoTopic && progress.warnings.some(isAboutHiddenTopics);
   // The broker names the principal if ACLs apply to it.
-  if (isWithoutTopics(failure) && failure?.details.principal) {
+  if (areAllHidden || (isWithoutTopics(failure) && failure?.details.principal)) {
     return (
       <Empty icon={Inbox} title="There are no logs that you may read">
         <p>
@@ -40,7 +43,7 @@ export function NoHits({ spec, search, onChange }: Props) {
       </Empty>
     );
   }
-  if (isWithoutTopics(failure) || (activity === "idle" && progress?.partitionsTotal === 0)) {
+  if (isWithoutTopics(failure) || foundNoTopic) {
     return (
       <Empty icon={Inbox} title="There are no logs yet">
         <p>Send a first line from a terminal:</p>
