@@ -5,7 +5,7 @@ from playwright.sync_api import expect
 
 from millstream import Admin, AlertRule, NewTopic, Producer
 from millstream_server.local_cluster import LocalCluster
-from tests.console.pages import cells, link, panel, rows, visit
+from tests.console.pages import PHONE, cells, link, panel, rows, visit
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
@@ -63,3 +63,21 @@ def test_a_voter_that_the_new_leader_has_never_reached_has_no_position(page):
     dead = cells(voters.filter(has_text="Not connected"))
     expect(dead.nth(3)).to_have_text("–")
     expect(dead.nth(4)).to_have_text("–")
+
+
+@pytest.mark.parametrize("table", ["groups", "events"])
+def test_a_phone_shows_the_code_of_a_finding_on_one_line(page, firing_rule, problems, table):
+    page.set_viewport_size(PHONE)
+    visit(page, f"alerts/{firing_rule}")
+    code = rows(page, table).get_by_text("UNDER_REPLICATED").first
+    assert code.evaluate("(code) => code.getClientRects().length") == 1
+    expect(code).to_have_text("UNDER_REPLICATED")
+    assert problems() == []
+
+
+def test_a_phone_shows_the_word_for_a_replica_that_is_down(page, problems):
+    page.set_viewport_size(PHONE)
+    visit(page, "topics/orders", tab="overview")
+    word = rows(page, "partitions").get_by_text("Down", exact=True).first
+    expect(word).to_have_css("clip-path", "none")
+    assert problems() == []

@@ -78,7 +78,7 @@ test("a rule on durations has their unit, and its threshold is not rounded", () 
     above: 1234,
     windowMs: 300_000n,
   });
-  expect(conditionOf(rule)).toBe("p95(duration_ms) above 1,234 ms in 5 min");
+  expect(conditionOf(rule)).toBe("p95(duration_ms) above 1,234\u00a0ms in\u00a05\u00a0min");
   expect(measureText(5191.3, rule)).toBe("5.19 s");
 });
 

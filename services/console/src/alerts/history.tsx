@@ -12,6 +12,7 @@ import { Badge, Card, type Tone } from "../ui/layout";
 import { withCode } from "../ui/notices";
 import { Loaded } from "../ui/states";
 import { type Column, Table } from "../ui/table";
+import { GroupLabel } from "./group_label";
 import { watchesLines } from "./kinds";
 import { linesHref, subjectLink } from "./links";
 import { type StoredAlert, useAlerts } from "./queries";
@@ -105,7 +106,9 @@ function Details({ event, showsRule }: { event: AlertEvent; showsRule: boolean }
           {event.rule}
         </a>
       )}
-      <span>{eventGroupText(event.group)}</span>
+      <span>
+        <GroupLabel text={eventGroupText(event.group)} />
+      </span>
       <small>{withCode(event.message)}</small>
       {hasFired && !hasLines && subject && (
         <span className="links">

@@ -9,6 +9,7 @@ import { allDigits, counted, duration, listed, UNKNOWN } from "../text/numbers";
 const EXACT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 17 });
 const UNIT_MS = { w: 6048e5, d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1 };
 const DURATION_PART = /(\d+(?:\.\d+)?) *(ms|min|[smhdw])/g;
+const QUANTITY = /(\bin )?[\d.,]+ (ms|min|[shd])\b/g;
 
 /** `exact` has the digits that the double may lack. A smaller value is rounded anyway. */
 export function valueText(value: number | undefined, exact = ""): string {
@@ -60,7 +61,12 @@ function observedCondition(rule: AlertRule): string | undefined {
   return conditions[rule.kind];
 }
 
+/** A narrow column does not break a phrase such as `in 1 h`. */
 export function conditionOf(rule: AlertRule): string {
+  return plainCondition(rule).replace(QUANTITY, (phrase) => phrase.replaceAll(" ", "\u00a0"));
+}
+
+function plainCondition(rule: AlertRule): string {
   const observed = observedCondition(rule);
   if (observed) return observed;
   const groups = rule.groupBy.length ? `, for each ${listed(rule.groupBy)}` : "";

@@ -37,7 +37,8 @@ function Replica(props: ReplicaProps) {
       <span>{text}</span>
       {!!lagRecords && (
         <small>
-          {compact(Number(lagRecords))} behind{!!lagMs && lagMs >= 1000 && `, ${duration(lagMs)}`}
+          {compact(Number(lagRecords))}&nbsp;behind
+          {!!lagMs && lagMs >= 1000 && `, ${duration(lagMs).replaceAll(" ", "\u00a0")}`}
         </small>
       )}
     </span>

@@ -5,6 +5,7 @@ import { count, duration } from "../../text/numbers";
 import { dateTime } from "../../text/times";
 import { withCode } from "../../ui/notices";
 import { type Column, Table } from "../../ui/table";
+import { GroupLabel } from "../group_label";
 import { watchesLines } from "../kinds";
 import { linesHref, subjectLink } from "../links";
 import { groupText, measureText } from "../wording";
@@ -29,7 +30,7 @@ export function Firings({ rule, firings, total, view }: Props) {
     cell: ({ group, message }) => (
       <span className="described alert-summary">
         <a className="wrap" href={subjectLink(group).href}>
-          {groupText(group)}
+          <GroupLabel text={groupText(group)} />
         </a>
         <small>{withCode(message)}</small>
       </span>
