@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { escaped } from "../src/text/escapes";
-import { bytes, duration, listed, ranges } from "../src/text/numbers";
+import { bytes, duration, listed, ranges, sampledDuration } from "../src/text/numbers";
 import { dateTime } from "../src/text/times";
 
 test("quantities are written in readable units", () => {
@@ -22,4 +22,8 @@ test("a timestamp that is no date is shown as a number", () => {
 
 test("characters that control a terminal or reorder text become visible", () => {
   expect(escaped("\x1b[31m\u202eok\r\n\t\u009b")).toBe("\\x1b[31m\\u202eok\n\t\\x9b");
+});
+
+test("a sampled time is shown in whole seconds", () => {
+  expect([undefined, 0n, 1n, 1718n].map(sampledDuration)).toEqual(["–", "0 s", "1 s", "2 s"]);
 });

@@ -13,7 +13,7 @@ import { coordinator } from "../api/clients";
 import { useMayOn } from "../api/permissions";
 import { useFailure } from "../api/queries";
 import { href, navigate } from "../route";
-import { compact, count, counted, duration } from "../text/numbers";
+import { compact, count, counted, sampledDuration } from "../text/numbers";
 import { Button } from "../ui/button";
 import { Chart } from "../ui/chart";
 import { FormDialog } from "../ui/dialog";
@@ -127,7 +127,7 @@ function LagSummary({
     <>
       <Stats>
         <Stat name="Lag" value={lagText(lag)} note="records not yet processed" />
-        <Stat name="Time behind" value={duration(lag.lagMs)} note="in the slowest partition" />
+        <Stat name="Time behind" value={sampledDuration(lag.lagMs)} note="in the slowest partition" />
         <Stat name="Status" value={status.name} tone={status.tone} note={status.note} />
         <Stat
           name="Members"

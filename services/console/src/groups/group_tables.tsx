@@ -12,7 +12,7 @@ import {
 import { SkipForward } from "lucide-react";
 import { href } from "../route";
 import { escaped } from "../text/escapes";
-import { count, duration, listed, ranges, UNKNOWN } from "../text/numbers";
+import { count, listed, ranges, sampledDuration, UNKNOWN } from "../text/numbers";
 import { ago, dateTime } from "../text/times";
 import { Button } from "../ui/button";
 import { Card, Meter } from "../ui/layout";
@@ -123,7 +123,7 @@ export function Partitions({
             numeric: true,
             minor: true,
             sortKey: (row) => row.lag?.lagMs,
-            cell: (row) => duration(row.lag?.lagMs),
+            cell: (row) => sampledDuration(row.lag?.lagMs),
           },
           {
             title: "Last commit",

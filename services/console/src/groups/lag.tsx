@@ -10,7 +10,7 @@ import type { ReactNode } from "react";
 import { sentence } from "../api/failure";
 import { href } from "../route";
 import { escaped } from "../text/escapes";
-import { count, duration } from "../text/numbers";
+import { count, sampledDuration } from "../text/numbers";
 import { Badge, Links } from "../ui/layout";
 import { Notice, withCode } from "../ui/notices";
 import { type Column, Table } from "../ui/table";
@@ -102,7 +102,7 @@ export function LagTable({ groups, showsTopics, empty }: Props) {
       title: "Time behind",
       numeric: true,
       sortKey: (group) => group.lagMs,
-      cell: (group) => duration(group.lagMs),
+      cell: (group) => sampledDuration(group.lagMs),
     },
     { title: "Last 10 minutes", minor: true, cell: (group) => <History group={group} /> },
     {

@@ -7,7 +7,7 @@ import {
 } from "@millstream/v1/group_coordinator_service_pb";
 import { AclOperation } from "@millstream/v1/security_service_pb";
 import { useMayOn } from "../api/permissions";
-import { counted, duration } from "../text/numbers";
+import { counted, duration, sampledDuration } from "../text/numbers";
 import { Notice } from "../ui/notices";
 import { nearDeletionMs } from "./retention";
 import { waitingRecordHref } from "./status";
@@ -49,7 +49,7 @@ function Stuck({ lag }: { lag: PartitionLag }) {
       <code>
         {lag.topic}:{lag.partition}
       </code>
-      , where a record has waited for {duration(lag.lagMs)}.{" "}
+      , where a record has waited for {sampledDuration(lag.lagMs)}.{" "}
       {mayRead && <a href={waitingRecordHref(lag)}>Show the first uncommitted record</a>}
     </Notice>
   );

@@ -106,6 +106,11 @@ export function duration(value: Quantity): string {
   return parts.slice(0, 2).join(" ").trim();
 }
 
+/** As `duration`, rounded up to seconds, for a time that counts from a periodic sample. */
+export function sampledDuration(ms: Quantity): string {
+  return duration(ms === undefined ? ms : Math.ceil(Number(ms) / 1000) * 1000);
+}
+
 /** As `duration`, with three significant digits for a measurement of less than a minute. */
 export function fineDuration(ms: number): string {
   if (ms < 0) return `-${fineDuration(-ms)}`;

@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Iterator
+from math import ceil
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin import gateway
@@ -116,7 +117,8 @@ def with_texts(measured: Document) -> Document:
         lag_text = "unknown" if lag is None else str(lag)
     return measured | {
         "lagText": lag_text,
-        "waitedText": format_duration(waited_ms) if waited_ms else None,
+        # The time counts from a periodic sample, so its milliseconds mean nothing.
+        "waitedText": format_duration(ceil(waited_ms / 1000) * 1000) if waited_ms else None,
         "statusText": measured["status"].replace("_", " "),
     }
 

@@ -47,3 +47,8 @@ def test_a_narrow_terminal_omits_the_owner_instead_of_wrapping(width, owner, mon
 def test_retention_is_mentioned_only_near_the_deletion(waited_h, left_h, notes):
     row = ROW | {"lagMs": waited_h * HOUR_MS, "deletionInMs": left_h * HOUR_MS}
     assert list(lag_report.explanations({"groupId": "billing", "offsets": [row]})) == notes
+
+
+@pytest.mark.parametrize(("lag_ms", "text"), [(0, None), (1, "1s"), (1718, "2s")])
+def test_a_sampled_wait_is_shown_in_whole_seconds(lag_ms, text):
+    assert lag_report.with_texts({**ROW, "lagMs": lag_ms})["waitedText"] == text
