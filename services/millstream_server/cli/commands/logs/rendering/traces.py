@@ -126,7 +126,7 @@ class _Layout:
 
     def __init__(self, trace: Trace, width: int) -> None:
         self._trace_ns = trace.duration_ns
-        self._span_ids = {row.span_id for row in trace}
+        self._span_names = {row.span_id: row.text for row in trace if row.kind == "span"}
         self._width = width
         longest = max(width_of(visible(name)) for name in ("SERVICE", *trace.services))
         self._service_width = min(longest, _SERVICE_WIDTH_MAX, width // 7)
@@ -185,9 +185,9 @@ class _Layout:
         ]
 
     def _link(self, link: TraceLink, margin: Fragment) -> list[Fragment]:
-        """Return a link. The margin gives way to the trace's id, which the user needs in full."""
-        if link.span_id in self._span_ids:
-            target = Fragment(f"→ span {visible(link.span_id)} of this trace")
+        """Return a link. The margin gives way to its target, because the user needs a whole id."""
+        if link.span_id in self._span_names:
+            target = Fragment(f"→ {visible(self._span_names[link.span_id])}, in this trace")
         else:
             target = Fragment(f"→ trace {visible(link.trace_id or 'unknown')}")
         spaces = Fragment(margin.text[: max(0, self._width - width_of(target.text))])

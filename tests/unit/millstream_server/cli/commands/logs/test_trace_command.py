@@ -173,7 +173,7 @@ def test_a_link_within_the_trace_names_the_span_instead_of_the_trace(address):
     row = next(row for row in found if row.links)
     linked = replace(row, links=(replace(row.links[0], span_id=row.span_id),))
     lines = [painted(line, False) for line in waterfall(replace(found, rows=(linked,)), 80)]
-    assert f"→ span {row.span_id} of this trace" in map(str.strip, lines)
+    assert f"→ {row.text}, in this trace" in map(str.strip, lines)
 
 
 def test_events_and_links_are_in_the_waterfall_in_json_and_in_mcp(address, run):
