@@ -4,7 +4,7 @@ Records count as processed when the application asks for more. During an iterati
 except the last one counts as processed. This module does no I/O.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -29,7 +29,7 @@ class RecordDelivery:
         self.iterated: FetchedPartition | None = None
         self._touched: dict[TopicPartition, FetchedPartition] = {}
         # The chunks that this poll has taken, in order, each with the position after it.
-        self._taken: list[tuple[FetchedPartition, list[ConsumerRecord], OffsetAndEpoch]] = []
+        self._taken: list[tuple[FetchedPartition, Sequence[ConsumerRecord], OffsetAndEpoch]] = []
 
     @property
     def has_ready(self) -> bool:
@@ -99,7 +99,7 @@ class RecordDelivery:
         """Rewind to the last processed records, so that the later ones are delivered again."""
         self.withdraw()
         for partition, records, after in reversed(self._taken):
-            self._fetcher.put_back(partition, RecordChunk(partition, records, after))
+            self._fetcher.put_back(partition, RecordChunk(partition, list(records), after))
             partition.position = partition.processed
             self._touched.pop(partition.name, None)
         self._taken.clear()
@@ -155,7 +155,8 @@ class RecordDelivery:
                 partition = chunk.partition
                 out.setdefault(partition.name, []).extend(records)
                 if partition.position is not None:
-                    self._taken.append((partition, records, partition.position))
+                    # A list could be mistaken for the application's (see ``virtual_loops``).
+                    self._taken.append((partition, tuple(records), partition.position))
         return out or None
 
     def take_columns(self) -> ConsumerBatch[Any] | None:

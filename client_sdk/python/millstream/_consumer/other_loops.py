@@ -2,10 +2,9 @@
 
 import gc
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import chain, compress
-from operator import length_hint
 from typing import Any
 
 from millstream._client.transaction_input import Activity
@@ -14,7 +13,6 @@ from millstream._fetch.records import ConsumerRecord
 
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
 _ITERATOR_TYPE_IDS = frozenset(id(type(iter(collection))) for collection in _COLLECTIONS)
-_KEY_ITERATOR: type[Any] = type(iter({}))
 _YOUNG_GENERATIONS = (0, 1)
 # A pair or a group of records shows its kind in its first elements.
 _FIRST_ELEMENTS = slice(4)
@@ -113,8 +111,7 @@ class CopyLoopDetector:
         self._polls += 1
         if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
             return False
-        iterators = _iterators([None], _ITERATOR_TYPE_IDS | {id(_KEY_ITERATOR)})
-        is_running = any(_is_before(iterator, identities) for iterator in iterators)
+        is_running = any(_is_before(iterator, identities) for iterator in _iterators([None]))
         if not is_running and self._virtual is not None:
             count = partial(_count, identities=identities)
             is_running = self._virtual.is_unfinished_around_block(count)
@@ -129,35 +126,26 @@ class CopyLoopDetector:
         return self._virtual.is_unfinished_in_block(has_unfinished_iterator=bool(self._held))
 
 
-def _iterators(
-    generations: Iterable[int | None], type_ids: Set[int] = _ITERATOR_TYPE_IDS
-) -> list[Any]:
+def _iterators(generations: Iterable[int | None]) -> list[Any]:
     """Return the iterators over built-in collections in some of the collector's generations."""
     # The three steps are lazy, so that no Python code runs while the list has the objects. Another
     # thread would fail to finish a tuple that the list refers to.
     objects: list[Any] = []
     fill = map(objects.extend, map(gc.get_objects, generations))
-    select = compress(objects, map(type_ids.__contains__, map(id, map(type, objects))))
+    select = compress(objects, map(_ITERATOR_TYPE_IDS.__contains__, map(id, map(type, objects))))
     clear = map(list.clear, [objects])
     return list(filter(None, chain(fill, select, clear)))
 
 
 def _is_before(iterator: Any, identities: set[int]) -> bool:
     """True if an iterator's next value leads to an item. The iterator is not advanced."""
-    return any(_leads_to(value, identities) for value in _following(iterator))
-
-
-def _following(iterator: Any) -> Sequence[Any]:
-    """Return an iterator's next value, if it has one. A dictionary's key stands for its value."""
-    if type(iterator) is _KEY_ITERATOR:
-        owners, remaining = gc.get_referents(iterator), length_hint(iterator)
-        return list(dict.values(owners[0]))[-remaining:][:1] if remaining else ()
     try:
         _, (collection,), *state = iterator.__reduce__()
     except RuntimeError:  # Its dictionary has changed, so the loop cannot continue.
-        return ()
+        return False
     index = state[0] if state else 0
-    return collection[index : index + 1] if type(collection) in (list, tuple) else ()
+    following = collection[index : index + 1] if type(collection) in (list, tuple) else ()
+    return any(_leads_to(value, identities) for value in following)
 
 
 def _leads_to(value: Any, identities: set[int], depth: int = 2) -> bool:

@@ -3,9 +3,9 @@
 No interface exposes the list and the index of such a loop. This module therefore recognizes a loop
 over a poll by the records in its variables, and counts its iterations from then on. The loop is
 finished when it reaches its end, or when these iterations have been enough for the whole poll. A
-``break`` or a commit in the last iteration can thus be refused, if a filter has dropped records.
+``break`` or a commit in the last of several iterations can thus be refused after a filter.
 
-A program that finishes its loops must never fail, so a doubtful loop counts as finished:
+A loop that ends before the commit must never be refused, so a doubtful loop counts as finished:
 
 - Its body assigns to its variable, even in a comprehension.
 - It sends its first output from an exception handler, or after an ``async for`` in its body.
@@ -40,8 +40,8 @@ type ItemCount = Callable[[Any], int]
 class _Run(NamedTuple):
     """One run of a loop over a poll."""
 
-    # The groups of items that its variables had when the run was found.
-    groups: list[object]
+    # The items or groups of items that its variables had when the run was found.
+    values: tuple[object, ...]
     counter: LoopCounter
     # The counter reaches these values when the run has ended, or has had enough iterations.
     ends: int
@@ -109,10 +109,10 @@ class VirtualLoops:
 
     def is_unfinished_around_block(self, count: ItemCount) -> bool:
         """True if the block is within an unfinished loop over the poll's items, or over groups of
-        them. The search for another group takes two passes over all objects."""
+        them. Each such loop takes up to two passes over all objects."""
         return any(
             not (run.has_ended or run.has_reached_all)
-            and all(_precedes_another(group, count) for group in run.groups)
+            and all(_may_be_followed(value, count) for value in run.values)
             for run in self._runs_around_block
         )
 
@@ -120,12 +120,11 @@ class VirtualLoops:
         has_polled = (id(frame.f_code), loop.offsets.start) in self._at_poll
         if has_polled or frame.f_lasti not in loop.offsets:
             return None
-        values = list(filter(count, (_value_of(name, frame) for name in loop.variables)))
+        values = tuple(filter(count, (_value_of(name, frame) for name in loop.variables)))
         if not values or (counter := counter_of(frame.f_code, loop)) is None:
             return None
-        groups = [value for value in values if type(value) in (list, tuple)]
         remaining = size - sum(map(count, values))
-        return _Run(groups, counter, counter.ends + 1, counter.iterations + remaining)
+        return _Run(values, counter, counter.ends + 1, counter.iterations + remaining)
 
 
 def _running_loops() -> list[tuple[FrameType, Loop]] | None:
@@ -142,9 +141,15 @@ def _running_loops() -> list[tuple[FrameType, Loop]] | None:
         return None
 
 
+def _may_be_followed(value: object, count: ItemCount) -> bool:
+    """False if an item or a group may be all that a filter or a slice has left of the poll."""
+    if type(value) in (list, tuple):
+        return _precedes_another(value, count)
+    return not any(type(owner) is list and len(owner) == 1 for owner in gc.get_referrers(value))
+
+
 def _precedes_another(group: object, count: ItemCount) -> bool:
-    """True if a list has a group, or a pair with that group, followed by items of the poll.
-    Otherwise, the group may be all that a filter has left of the poll."""
+    """True if a list has a group, or a pair with that group, followed by items of the poll."""
     elements = [group, *(owner for owner in gc.get_referrers(group) if type(owner) is tuple)]
     identities = set(map(id, elements))
     for owner in gc.get_referrers(*elements):

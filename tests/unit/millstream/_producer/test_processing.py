@@ -7,7 +7,6 @@ import json
 import pickle
 import threading
 import time
-from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import nullcontext, suppress
 from types import SimpleNamespace
@@ -555,21 +554,6 @@ def each_partition(records, block, send):
         whole_sorted(group, block, send)
 
 
-def each_key(records, block, send):
-    groups = defaultdict(list)
-    for record in records:
-        groups[record.partition].append(record)
-    for key in groups:
-        whole_sorted(groups[key], block, send)
-
-
-def whole_by_key(records, block, send):
-    groups = {record.value: [record] for record in records}
-    with block():
-        for key in groups:
-            send(groups[key][0])
-
-
 def each_index(records, block, send):
     for index in range(len(records)):
         with block():
@@ -609,18 +593,13 @@ def run(program, world, producer, consumer, records, *, crash_at=None):
 PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
 WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
-WHOLE += [
-    whole_with_an_inner_break,
-    whole_before_another_loop,
-    whole_from_a_generator,
-    whole_by_key,
-]
+WHOLE += [whole_with_an_inner_break, whole_before_another_loop, whole_from_a_generator]
 WHOLE += [whole_beside_another_copy, whole_with_a_retry, whole_with_a_retry_in_a_function]
 WHOLE += [whole_from_a_returned_list, whole_with_a_loop_for_each_record, whole_beside_a_nested_copy]
 UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
 UNKNOWN += [each_sorted, each_filtered, each_partition, break_in_a_copy, error_in_an_aged_copy]
 UNKNOWN += [plain_break_in_a_copy, error_in_an_unnamed_aged_copy, each_group_of_a_list]
-UNKNOWN += [break_in_a_returned_list, break_in_a_slice_of_a_copy, break_before_a_report, each_key]
+UNKNOWN += [break_in_a_returned_list, break_in_a_slice_of_a_copy, break_before_a_report]
 
 
 @pytest.mark.parametrize("program", PARTIAL)
@@ -696,6 +675,27 @@ def test_a_loop_over_one_record_of_each_poll_may_commit_each(world):
             with producer.transaction(consumer):
                 producer.send(world.sink, record.value)
     assert (world.output(), uncommitted(world)) == (DIGITS[:1], [])
+
+
+def test_a_block_in_a_loop_over_a_single_chosen_record_commits_the_poll(world):
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        ordered = sorted(consumer.consume(8, LIMIT_S), key=lambda record: record.value)
+        for record in ordered[:1]:
+            with producer.transaction(consumer):
+                producer.send(world.sink, record.value)
+    assert (world.output(), uncommitted(world)) == (DIGITS[:1], [])
+
+
+def test_a_block_for_each_record_is_refused_if_each_partition_has_one(world):
+    world.feed(*DIGITS[:2])
+    with (
+        world.producer() as producer,
+        world.consumer() as consumer,
+        pytest.raises(InvalidTransactionStateError, match=r"use producer\.process"),
+    ):
+        run(each_sorted, world, producer, consumer, consumer.consume(2, LIMIT_S))
+    assert world.output() == []
 
 
 async def test_an_asyncio_block_that_leaves_a_returned_list_early_commits_nothing(world):
