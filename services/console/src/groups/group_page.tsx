@@ -127,7 +127,11 @@ function LagSummary({
     <>
       <Stats>
         <Stat name="Lag" value={lagText(lag)} note="records not yet processed" />
-        <Stat name="Time behind" value={sampledDuration(lag.lagMs)} note="in the slowest partition" />
+        <Stat
+          name="Time behind"
+          value={sampledDuration(lag.lagMs)}
+          note="in the slowest partition"
+        />
         <Stat name="Status" value={status.name} tone={status.tone} note={status.note} />
         <Stat
           name="Members"
