@@ -27,7 +27,7 @@ from millstream.opentelemetry._frames import (
 from millstream.opentelemetry._processing import is_reported, start_processing
 from millstream.opentelemetry._unwinding import watch_unwinding
 
-# This many records may outlive their consumers. The limit only bounds the memory.
+# Each failed task ends the oldest records without a consumer, except for this many.
 _ORPHANS_MAX = 100
 
 
