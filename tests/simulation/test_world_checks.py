@@ -156,6 +156,7 @@ class Brokers:
         self.decisions = SimpleNamespace(newest=None, found=[])
         world: Any = SimpleNamespace(
             settings=SimpleNamespace(has_sealing=False, has_archive=False),
+            start_offsets={},
             brokers=self.brokers,
             decisions=self.decisions,
             loop=SimpleNamespace(now=0.0),
@@ -286,6 +287,7 @@ class OneLog:
         broker = SimpleNamespace(serves=True, host="b1", process=process, disk=self.disk, app=app)
         world: Any = SimpleNamespace(
             settings=SimpleNamespace(has_sealing=False, has_archive=False),
+            start_offsets={},
             secrets=SimpleNamespace(topics=()),
             brokers=[broker],
         )
