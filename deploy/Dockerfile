@@ -1,4 +1,4 @@
-# One image for every role. Build from the repository's root: docker build -f deploy/Dockerfile -t millstream:0.7.0.dev0 .
+# One image for every role. Build from the repository's root: docker build -f deploy/Dockerfile -t millstream:0.8.0.dev0 .
 FROM python:3.14-slim-trixie AS build
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./

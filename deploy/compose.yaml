@@ -2,7 +2,7 @@
 # Clients in the same network use broker-1:9092, Kafka clients broker-1:9093. Plaintext, for trying out.
 x-node: &node
   # The service metadata-1 builds this image. The others depend on it, so that each can be started by name.
-  image: millstream:0.7.0.dev0
+  image: millstream:0.8.0.dev0
   pull_policy: never
   depends_on: [metadata-1]
   restart: unless-stopped

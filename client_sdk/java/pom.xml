@@ -4,7 +4,7 @@
 
   <groupId>dev.millstream</groupId>
   <artifactId>millstream</artifactId>
-  <version>0.7.0-SNAPSHOT</version>
+  <version>0.8.0-SNAPSHOT</version>
 
   <name>Millstream Java SDK</name>
   <description>Producer and consumer for Millstream, a Kafka-shaped log over gRPC.</description>

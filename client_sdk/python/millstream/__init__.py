@@ -205,7 +205,7 @@ if TYPE_CHECKING:
     from millstream._typed.digits import Digits
     from millstream._typed.topic import Topic
 
-__version__ = "0.7.0.dev0"
+__version__ = "0.8.0.dev0"
 
 # The module of each name. A test compares this with `__all__` and the imports above.
 _MODULES = {

@@ -17,4 +17,4 @@ resources:
 images:
   - name: millstream
     newName: millstream
-    newTag: 0.7.0.dev0
+    newTag: 0.8.0.dev0
