@@ -1,11 +1,20 @@
-"""Record batches with the records that they hold, for the tests of every SDK.
+"""Record batches and the hashes of keys, for the tests of every SDK.
 
-``client_sdk/vectors.json`` has them, with bytes in Base64. ``payload`` is what the records encode
-to; ``batches`` has the whole batch by codec, as a producer sends it. Compressors may differ in what
-they write, so a compressed batch is for decoding only. Run this module to write the file again.
+``client_sdk/vectors.json`` has them, with bytes in Base64. Run this module to write the file again.
+
+In ``batches``, ``payload`` is what the records encode to; ``batches`` has the whole batch by codec,
+as a producer sends it. Compressors may differ in what they write, so a compressed batch is for
+decoding only.
+
+In ``keys``, ``murmur2`` and ``crc32`` are unsigned, and each has the key's partition in a topic of
+``partitions`` partitions. It is null where any partition will do. They come from kafka-python and
+zlib.
 """
 
 import json
+import zlib
+
+from kafka.partitioner.default import murmur2
 
 from millstream.record import CODEC_NUMBERS, build_batch, compress, encode_records
 from tests.repository import ROOT
@@ -29,6 +38,19 @@ _CASES = {
     "times that go back": [(None, b"v", [], delta_ms) for delta_ms in (0, 5_000, -7, 1)],
     "every byte": [(b"\xff\xfe", bytes(range(256)) * 2, [], 0)],
 }
+# Every length of the tail, with and without whole words before it, in low and in high bytes.
+_KEYS = [
+    *(b"abcdefghi"[:length] for length in range(10)),
+    *(b"\xff\x80\xfe\x81\xfd\x82\xfc\x83\xfb"[:length] for length in range(1, 10)),
+    b"\0",
+    b"kafka",
+    b"123456789",
+    "größe-日本".encode(),
+    b"3f2b8c1e-7d54-4a09-9b6e-0c5a1d2e8f47",
+    bytes(range(256)),
+]
+# Not a power of two, so that a wrong treatment of the sign bit changes the result.
+_PARTITIONS = 7
 
 
 def _vector(name, records):
@@ -64,14 +86,32 @@ def _vector(name, records):
     }
 
 
+def _key_vector(key):
+    return {
+        "key": encoded(key),
+        "partitions": _PARTITIONS,
+        "murmur2": murmur2(key),
+        "murmur2_partition": (murmur2(key) & 0x7FFFFFFF) % _PARTITIONS,
+        "crc32": zlib.crc32(key),
+        "crc32_partition": zlib.crc32(key) % _PARTITIONS if key else None,
+    }
+
+
 def made():
-    """The vectors as the Python SDK encodes them today."""
+    """The batches as the Python SDK encodes them today."""
     return [_vector(name, records) for name, records in _CASES.items()]
 
 
 def stored():
-    return json.loads(PATH.read_text())
+    """The batches in the file."""
+    return json.loads(PATH.read_text())["batches"]
+
+
+def stored_keys():
+    """The keys in the file."""
+    return json.loads(PATH.read_text())["keys"]
 
 
 if __name__ == "__main__":
-    PATH.write_text(json.dumps(made(), indent=1) + "\n")
+    keys = [_key_vector(key) for key in _KEYS]
+    PATH.write_text(json.dumps({"batches": made(), "keys": keys}, indent=1) + "\n")

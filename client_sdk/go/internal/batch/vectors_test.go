@@ -38,15 +38,16 @@ type vector struct {
 	Batches  map[string][]byte
 }
 
-func vectors(t testing.TB) (all []vector) {
+func vectors(t testing.TB) []vector {
 	if _, err := os.Stat("../../../python"); err != nil {
 		t.Skip("the vectors are in the repository, outside this module")
 	}
+	var all struct{ Batches []vector }
 	data, err := os.ReadFile("../../../vectors.json")
 	if err := cmp.Or(err, json.Unmarshal(data, &all)); err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return all.Batches
 }
 
 func (v vector) encode(codec Codec) []byte {

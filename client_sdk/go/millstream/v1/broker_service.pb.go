@@ -1150,9 +1150,8 @@ type PublishRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and records with a null or empty key
-	// all go to one partition, which is chosen at random for each call. librdkafka and Millstream's SDKs distribute records in the
-	// same way.
+	// Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and those that it leaves free, such
+	// as records with a null key, all go to one partition, which is chosen at random for each call.
 	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	// The records, in order; at most 20,000.
 	Records []*PublishRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`

@@ -90,6 +90,10 @@ const (
 	// The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
 	// gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
 	KeyPartitioner_KEY_PARTITIONER_CRC32 KeyPartitioner = 1
+	// `(murmur2(key) & 0x7fffffff) % partitions`, as in Kafka's Java client. The hash is the 32-bit MurmurHash2 of the key's unsigned
+	// bytes, read in little-endian order, with the seed 0x9747B28C: "kafka" gives 0xD067CF64. An empty key is hashed like any other.
+	// Only a record with a null key may go to any partition; keep to one partition until a batch is full.
+	KeyPartitioner_KEY_PARTITIONER_MURMUR2 KeyPartitioner = 2
 )
 
 // Enum value maps for KeyPartitioner.
@@ -97,10 +101,12 @@ var (
 	KeyPartitioner_name = map[int32]string{
 		0: "KEY_PARTITIONER_UNSPECIFIED",
 		1: "KEY_PARTITIONER_CRC32",
+		2: "KEY_PARTITIONER_MURMUR2",
 	}
 	KeyPartitioner_value = map[string]int32{
 		"KEY_PARTITIONER_UNSPECIFIED": 0,
 		"KEY_PARTITIONER_CRC32":       1,
+		"KEY_PARTITIONER_MURMUR2":     2,
 	}
 )
 
@@ -827,7 +833,8 @@ type Topic struct {
 	Internal bool `protobuf:"varint,4,opt,name=internal,proto3" json:"internal,omitempty"`
 	// The settings that were set explicitly on the topic. A caller without DESCRIBE_CONFIGS receives only `message.timestamp.type`.
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// How keys are spread over the partitions. A client that does not know the value must not choose partitions by key.
+	// How keys are spread over the partitions, as the topic's `key.partitioner` setting specifies. A client that does not know the
+	// value must not choose partitions by key.
 	KeyPartitioner KeyPartitioner `protobuf:"varint,6,opt,name=key_partitioner,json=keyPartitioner,proto3,enum=millstream.v1.KeyPartitioner" json:"key_partitioner,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -4563,10 +4570,11 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10NODE_ROLE_BROKER\x10\x01\x12\x16\n" +
 	"\x12NODE_ROLE_METADATA\x10\x02\x12\x19\n" +
-	"\x15NODE_ROLE_COORDINATOR\x10\x03*L\n" +
+	"\x15NODE_ROLE_COORDINATOR\x10\x03*i\n" +
 	"\x0eKeyPartitioner\x12\x1f\n" +
 	"\x1bKEY_PARTITIONER_UNSPECIFIED\x10\x00\x12\x19\n" +
-	"\x15KEY_PARTITIONER_CRC32\x10\x01*|\n" +
+	"\x15KEY_PARTITIONER_CRC32\x10\x01\x12\x1b\n" +
+	"\x17KEY_PARTITIONER_MURMUR2\x10\x02*|\n" +
 	"\fConfigSource\x12\x1d\n" +
 	"\x19CONFIG_SOURCE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CONFIG_SOURCE_TOPIC\x10\x01\x12\x19\n" +

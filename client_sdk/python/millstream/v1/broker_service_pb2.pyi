@@ -649,9 +649,8 @@ class PublishRequest(_message.Message):
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
-    """Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and records with a null or empty key
-    all go to one partition, which is chosen at random for each call. librdkafka and Millstream's SDKs distribute records in the
-    same way.
+    """Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and those that it leaves free, such
+    as records with a null key, all go to one partition, which is chosen at random for each call.
     """
     acks: Global___Acks.ValueType
     """When to acknowledge the request."""

@@ -60,6 +60,11 @@ class _KeyPartitionerEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_KeyPar
     """The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
     gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
     """
+    KEY_PARTITIONER_MURMUR2: _KeyPartitioner.ValueType  # 2
+    """`(murmur2(key) & 0x7fffffff) % partitions`, as in Kafka's Java client. The hash is the 32-bit MurmurHash2 of the key's unsigned
+    bytes, read in little-endian order, with the seed 0x9747B28C: "kafka" gives 0xD067CF64. An empty key is hashed like any other.
+    Only a record with a null key may go to any partition; keep to one partition until a batch is full.
+    """
 
 class KeyPartitioner(_KeyPartitioner, metaclass=_KeyPartitionerEnumTypeWrapper):
     """How a record's key determines its partition. All producers of a topic must use the same partitioner, or records with the same key
@@ -71,6 +76,11 @@ KEY_PARTITIONER_UNSPECIFIED: KeyPartitioner.ValueType  # 0
 KEY_PARTITIONER_CRC32: KeyPartitioner.ValueType  # 1
 """The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
 gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
+"""
+KEY_PARTITIONER_MURMUR2: KeyPartitioner.ValueType  # 2
+"""`(murmur2(key) & 0x7fffffff) % partitions`, as in Kafka's Java client. The hash is the 32-bit MurmurHash2 of the key's unsigned
+bytes, read in little-endian order, with the seed 0x9747B28C: "kafka" gives 0xD067CF64. An empty key is hashed like any other.
+Only a record with a null key may go to any partition; keep to one partition until a batch is full.
 """
 Global___KeyPartitioner: _TypeAlias = KeyPartitioner  # noqa: Y015
 
@@ -439,7 +449,9 @@ class Topic(_message.Message):
     internal: _builtins.bool
     """True for internal topics, such as `__consumer_offsets`."""
     key_partitioner: Global___KeyPartitioner.ValueType
-    """How keys are spread over the partitions. A client that does not know the value must not choose partitions by key."""
+    """How keys are spread over the partitions, as the topic's `key.partitioner` setting specifies. A client that does not know the
+    value must not choose partitions by key.
+    """
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Partition]:
         """Partitions, by number."""

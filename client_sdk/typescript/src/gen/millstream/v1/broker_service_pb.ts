@@ -625,9 +625,8 @@ export type PublishRequest = Message<"millstream.v1.PublishRequest"> & {
   topic: string;
 
   /**
-   * Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and records with a null or empty key
-   * all go to one partition, which is chosen at random for each call. librdkafka and Millstream's SDKs distribute records in the
-   * same way.
+   * Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and those that it leaves free, such
+   * as records with a null key, all go to one partition, which is chosen at random for each call.
    *
    * @generated from field: optional uint32 partition = 2;
    */
