@@ -1,7 +1,7 @@
 """The span in which the application handles one record or job, and the context that holds it."""
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
@@ -15,22 +15,17 @@ if TYPE_CHECKING:
     from millstream._fetch.records import ConsumerRecord
     from millstream._queue.job import Job
 
-_REPORTED = "_millstream_has_span"
-
 
 def start_processing(
     record: "ConsumerRecord | Job",
     group: str | None,
     attributes: Mapping[str, int] | None = None,
-    ambient: Context | None = None,
-    start_ns: int | None = None,
 ) -> Context:
     """Start a record's span, and return the context in which it is current.
 
-    Its parent is the producer's span. If the record names none, it is the span of ``ambient``, by
-    default the current one.
+    Its parent is the producer's span. If the record names none, it is the current one.
     """
-    ambient = context.get_current() if ambient is None else ambient
+    ambient = context.get_current()
     if _spans.is_stored_span(record.topic, record.value):
         return trace.set_span_in_context(trace.INVALID_SPAN, ambient)
     parent = extract(record.headers, ambient)
@@ -46,7 +41,6 @@ def start_processing(
         },
         parent,
         () if producer is caller else (producer, caller),
-        start_ns,
     )
     return trace.set_span_in_context(span, parent)
 
@@ -71,17 +65,10 @@ def processing(record: "ConsumerRecord | Job", *, group: str | None = None) -> I
             yield
         except Exception as error:
             _spans.set_raised(span, error)
-            with suppress(AttributeError):  # The exception is frozen.
-                setattr(error, _REPORTED, True)
             raise
         finally:
             context.detach(token)
             span.end()
-
-
-def is_reported(error: Exception) -> bool:
-    """True if the exception has left a ``processing`` block, and so has failed a span already."""
-    return hasattr(error, _REPORTED)
 
 
 class LoopContext:

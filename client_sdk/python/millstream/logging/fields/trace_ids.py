@@ -21,6 +21,7 @@ _DJANGO_TRACING = "opentelemetry.instrumentation.django.middleware.otel_middlewa
 # The functions of these packages keep their span in the variable `span`.
 _INSTRUMENTATIONS = ("opentelemetry.instrumentation.", "fastapi.telemetry.")
 _SPAN_OF_REQUEST = "_millstream_span"
+_FIELDS_OF_ERROR = "_millstream_trace"
 # Flask's instrumentation leaves the span in the WSGI environment.
 _SPAN_OF_FLASK = "opentelemetry-flask.span_key"
 # Daphne's runserver logs to django.channels.server.
@@ -35,8 +36,21 @@ def trace_fields(record: logging.LogRecord) -> dict[str, str]:
         return {}
     with suppress(Exception):  # The module may be half imported, or a mock.
         for span in _possible_spans(record):
-            if hasattr(span, "get_span_context") and (ids := span.get_span_context()).is_valid:
-                return {"trace_id": f"{ids.trace_id:032x}", "span_id": f"{ids.span_id:016x}"}
+            if fields := _fields_of(span):
+                return fields
+        return getattr(record.exc_info and record.exc_info[1], _FIELDS_OF_ERROR, {})
+    return {}
+
+
+def remember_span_of_error(error: Exception, span: Any) -> None:
+    """Put later log lines about an exception into the trace of the span that it has failed."""
+    with suppress(AttributeError):  # The exception is frozen.
+        setattr(error, _FIELDS_OF_ERROR, _fields_of(span))  # A span could not be pickled.
+
+
+def _fields_of(span: Any) -> dict[str, str]:
+    if hasattr(span, "get_span_context") and (ids := span.get_span_context()).is_valid:
+        return {"trace_id": f"{ids.trace_id:032x}", "span_id": f"{ids.span_id:016x}"}
     return {}
 
 
