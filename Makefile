@@ -175,7 +175,7 @@ test/new-machine: ## Run the demo and the quick suite as a user of a minimal Deb
 	@tools/checks/new_machine
 
 test/conformance: setup ## Run the same scenarios for every SDK, and print their table
-	@$(BIN)/python -m pytest -p tests.sdks.table tests/sdks/test_scenarios.py
+	@$(BIN)/python -m pytest -p tests.sdks.table tests/sdks
 
 test/unit: setup ## Run the fast tests, which start no processes: ONLY
 	@$(PYTEST) --numprocesses auto -p tests.no_processes -m 'not slow and not full' $(or $(SELECTED),tests/unit)

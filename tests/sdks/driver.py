@@ -5,15 +5,18 @@ public interface of its SDK, has at most one open producer and one open consumer
 each line of stdin with one line on stdout:
 
     {"op": "producer", "config": {…}}                   {}
-    {"op": "send", "records": [RECORD, …]}              {}, without waiting for the brokers
+    {"op": "send", "records": [RECORD, …],              {}, without waiting for the brokers
+     "unchecked": false}
     {"op": "flush"}                                     {"results": [RESULT, …]} since the last one
     {"op": "consumer", "topics": […], "config": {…},    {}
      "commit_on_revoke": false}
     {"op": "poll", "timeout_ms": 100}                   POLL
+    {"op": "cancelled_poll"}                            {}, after a poll that was cancelled before
     {"op": "begin_read", "count": 10}                   {}, without waiting for the records
     {"op": "end_read", "cancel": false}                 {"polls": [POLL, …]}
     {"op": "seek", "topic", "partition", "offset"}      {}
     {"op": "commit"}                                    {}, once all that was polled is committed
+    {"op": "log"}                                       {"lines": […]}: warnings since the last one
     {"op": "close"}                                     {}; the program ends when stdin does
 
 ``config`` has Kafka's keys, with strings as values. A RECORD has ``topic``, ``key`` and ``value``
@@ -22,6 +25,10 @@ each line of stdin with one line on stdout:
 ``offset`` (null if not known), or ``error``. A command that fails is answered with ``error`` too:
 ``{"reason": "UNKNOWN_TOPIC", "message": "…", "retriable": true}``. For a denial, the Go, TypeScript
 and Java drivers add ``principal``, ``operation``, ``resourceType`` and ``resource``.
+
+``flush`` begins to wait for the receipts, with a callback or in another thread, and then calls the
+SDK's flush, which ends the wait for linger.ms. The driver never looks at the receipts of an
+``unchecked`` send, so only an ``error`` of ``flush`` or ``close`` can report their failures.
 
 A POLL is the result of one read call: ``{"records": [RECORD, …], "assignment": [[topic, partition],
 …]}``. After ``begin_read``, the driver reads without a timeout until it has ``count`` records, in
@@ -72,7 +79,7 @@ class DriverError(Exception):
 
 
 class Driver:
-    """A running driver. Keys of the configuration are given with underscores."""
+    """A running driver. Settings are given with underscores, and None keeps the SDK's default."""
 
     def __init__(self, process, bootstrap_servers):
         self._bootstrap_servers = bootstrap_servers
@@ -93,7 +100,8 @@ class Driver:
 
     def _config(self, keys):
         keys = {"bootstrap_servers": self._bootstrap_servers, **keys}
-        return {key.replace("_", "."): str(value) for key, value in keys.items()}
+        given = {key: value for key, value in keys.items() if value is not None}
+        return {key.replace("_", "."): str(value) for key, value in given.items()}
 
     def producer(self, **keys):
         self.ask("producer", config=self._config(keys))
@@ -107,6 +115,13 @@ class Driver:
 
     def send(self, records):
         self.ask("send", records=list(records))
+
+    def send_unchecked(self, records):
+        self.ask("send", records=list(records), unchecked=True)
+
+    def warnings(self, text):
+        """Return the warnings with this text that the SDK has logged since the last call."""
+        return [line for line in self.ask("log")["lines"] if text in line]
 
     def flush(self):
         return self.ask("flush")["results"]

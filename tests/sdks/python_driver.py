@@ -1,10 +1,11 @@
 """The driver of the Python SDK; see ``driver.py``."""
 
 import json
+import logging
 import signal
 import sys
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 from millstream import Consumer, MillstreamError, Producer, RebalanceListener, TopicPartition
 from tests.sdks.driver import decoded, encoded
@@ -32,8 +33,19 @@ class CommitOnRevoke(RebalanceListener):
         self._consumer.commit()
 
 
+class Warnings(logging.Handler):
+    def __init__(self):
+        super().__init__(logging.WARNING)
+        self.lines = []
+        logging.getLogger("millstream").addHandler(self)
+
+    def emit(self, record):
+        self.lines.append(record.getMessage())
+
+
 class Commands:
     def __init__(self):
+        self._warnings = Warnings()
         self._producer = self._consumer = None
         self._receipts = []
         self._poll_records_max = 0
@@ -41,19 +53,22 @@ class Commands:
     def producer(self, config):
         self._producer = Producer(config)
 
-    def send(self, records):
+    def send(self, records, unchecked=False):
         for one in records:
             headers = [(name, decoded(value)) for name, value in one["headers"]]
             parts = {"key": decoded(one["key"]), "value": decoded(one["value"]), "headers": headers}
             try:
-                self._receipts.append(self._producer.send(**one | parts))
+                receipt = self._producer.send(**one | parts)
             except MillstreamError as error:
-                self._receipts.append(error)
+                receipt = error
+            if not unchecked:
+                self._receipts.append(receipt)
 
     def flush(self):
-        self._producer.flush()
         receipts, self._receipts = self._receipts, []
-        return {"results": [result(one) for one in receipts]}
+        futures = [one if isinstance(one, MillstreamError) else one.future() for one in receipts]
+        self._producer.flush()
+        return {"results": [result(one) for one in futures]}
 
     def consumer(self, topics, config, commit_on_revoke):
         self._consumer = Consumer(config)
@@ -103,10 +118,15 @@ class Commands:
     def commit(self):
         self._consumer.commit()
 
+    def log(self):
+        lines, self._warnings.lines = self._warnings.lines, []
+        return {"lines": lines}
+
     def close(self):
-        for client in (self._producer, self._consumer):
-            if client is not None:
-                client.close()
+        with ExitStack() as clients:
+            for client in (self._consumer, self._producer):
+                if client is not None:
+                    clients.callback(client.close)
 
 
 def respond(answer):

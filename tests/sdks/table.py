@@ -4,7 +4,7 @@ import re
 
 from tests.sdks.languages import LANGUAGES
 
-_SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
+_SCENARIO = re.compile(r"sdks/test_\w+\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 
 
 def pytest_terminal_summary(terminalreporter):
@@ -15,7 +15,7 @@ def pytest_terminal_summary(terminalreporter):
         for report in terminalreporter.stats.get(kind, ())
         if _SCENARIO.search(report.nodeid)
     ]
-    for report in sorted(reports, key=lambda one: one.location[1]):
+    for report in sorted(reports, key=lambda one: one.location):
         test, language = _SCENARIO.search(report.nodeid).groups()
         outcomes.setdefault(test, {})[language] = report.outcome
     if outcomes:

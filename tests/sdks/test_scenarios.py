@@ -24,6 +24,7 @@ from tests.sdks.driver import PATIENCE_S, DriverError, decoded, poll_until, reco
 from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
 from tests.sdks.relay import Abort
 from tests.sdks.restores import NEW
+from tests.sdks.steps import HOUR_MS, automatic, committed, member_with_backlog, numbered, numbers
 from tests.waiting import wait_until
 
 # The first test of a language builds its SDK.
@@ -32,34 +33,6 @@ UNKNOWN = 9_999
 NOISE = b"noise"
 # A read for this many records waits until it is cancelled.
 TOO_MANY = 1_000
-HOUR_MS = 3_600_000
-
-
-def numbers(*bounds):
-    return [b"%d" % number for number in range(*bounds)]
-
-
-def numbered(topic, *bounds, partitions=1):
-    return [record(topic, one, partition=int(one) % partitions) for one in numbers(*bounds)]
-
-
-def committed(stage, group):
-    return sum(one.offset for one in stage.admin.list_group_offsets(group).values())
-
-
-def member_with_backlog(stage, count, partitions=1, **keys):
-    """Return a new topic with records, and a member of the group that has the topic's name.
-
-    Each partition has one batch, so its first poll leaves the other records in the buffer.
-    """
-    topic = stage.topic(partitions)
-    driver = stage.driver().producer(linger_ms=60_000)
-    driver.deliver(numbered(topic, count, partitions=partitions))
-    return topic, driver.consumer(topic, group_id=topic, **{"max_poll_records": 1, **keys})
-
-
-def automatic(interval_ms):
-    return {"enable_auto_commit": "true", "auto_commit_interval_ms": interval_ms}
 
 
 def wait_until_empty(stage, group):
@@ -384,15 +357,6 @@ def test_asks_to_lower_the_offset_only_in_the_first_commit_after_a_seek(stage, r
         driver.read(1)
         driver.ask("commit")
     assert {(one.offset, one.rewind) for one in sent} == {(5, False), (2, True), (3, False)}
-
-
-def test_resumes_at_the_log_start_offset_when_its_position_was_deleted(stage):
-    topic = stage.topic()
-    driver = stage.driver().producer()
-    driver.deliver(numbered(topic, 10))
-    stage.admin.alter_group_offsets(topic, {TopicPartition(topic, 0): 2})
-    stage.admin.delete_records({TopicPartition(topic, 0): 6})
-    assert values(driver.consumer(topic, group_id=topic).read(4)) == numbers(6, 10)
 
 
 def test_commits_the_end_of_a_compacted_log_whose_last_records_are_gone(
