@@ -3,19 +3,15 @@
 import { Consumer } from "@millstream/client";
 
 const [topic = "greetings", bootstrapServers] = process.argv.slice(2);
-const consumer = new Consumer({
+await using consumer = new Consumer({
   bootstrapServers,
   topics: [topic],
   groupId: "printers",
-  autoOffsetReset: "earliest",
-  onAssign: (partitions) => console.error("reading", partitions),
-  onRevoke: (partitions) => console.error("giving up", partitions),
+  onAssign: (partitions) => console.error("assigned", partitions),
+  onRevoke: (partitions) => console.error("revoked", partitions),
 });
 process.once("SIGINT", () => consumer.close());
 
-try {
-  for await (const record of consumer)
-    console.log(`${record.partition}@${record.offset} ${record.value}`);
-} finally {
-  await consumer.close();
+for await (const record of consumer) {
+  console.log(`${record.partition}@${record.offset} ${record.value}`);
 }

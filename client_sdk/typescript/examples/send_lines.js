@@ -4,14 +4,11 @@ import { createInterface } from "node:readline";
 import { Producer } from "@millstream/client";
 
 const [topic = "greetings", bootstrapServers] = process.argv.slice(2);
-const producer = new Producer({ bootstrapServers });
+// The end of the program waits for all records, and throws if one of them has failed.
+await using producer = new Producer({ bootstrapServers });
 
 for await (const value of createInterface({ input: process.stdin })) {
-  // Waiting for room, and not for each answer, lets records share batches.
+  // Waiting for buffer space, and not for each acknowledgement, lets records share batches.
   await producer.ready();
-  producer.send({ topic, value }).catch((error) => {
-    console.error(error.message);
-    process.exitCode = 1;
-  });
+  producer.send({ topic, value });
 }
-await producer.close();

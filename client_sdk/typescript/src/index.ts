@@ -11,7 +11,12 @@ export type {
   WaitOptions,
 } from "./client/options.js";
 export { Consumer } from "./consumer/consumer.js";
-export type { ConsumerOptions, PartitionsHook, PollOptions } from "./consumer/options.js";
+export type {
+  CommitOptions,
+  ConsumerOptions,
+  PartitionsHook,
+  PollOptions,
+} from "./consumer/options.js";
 export type { ConsumerRecord, SeekTarget, TopicPartition } from "./consumer/record.js";
 export type { SendResult } from "./producer/delivery.js";
 export type { ProducerOptions } from "./producer/options.js";

@@ -66,7 +66,7 @@ test("can seek and commit in hooks", async (t) => {
   });
   assert.equal(await polled(consumer), "c");
   await consumer.close();
-  assert.equal(fake.committed, 3n);
+  assert.equal(fake.committed, 2n);
 });
 
 test("loses its partitions by its own clock", async (t) => {

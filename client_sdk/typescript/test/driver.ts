@@ -3,7 +3,13 @@
 
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { Consumer, MillstreamError, type PollOptions, Producer } from "@millstream/client";
+import {
+  Consumer,
+  MillstreamError,
+  type PollOptions,
+  Producer,
+  type SendResult,
+} from "@millstream/client";
 
 type Config = Record<string, string>;
 interface Sent {
@@ -17,17 +23,18 @@ interface Sent {
 type Command =
   | { op: "producer"; config: Config }
   | { op: "consumer"; config: Config; topics: string[]; commit_on_revoke: boolean }
-  | { op: "send"; records: Sent[] }
+  | { op: "send"; records: Sent[]; unchecked?: boolean }
   | { op: "poll"; timeout_ms: number }
   | { op: "begin_read"; count: number }
   | { op: "end_read"; cancel: boolean }
   | { op: "seek"; topic: string; partition: number; offset: number }
-  | { op: "flush" | "commit" | "close" };
+  | { op: "flush" | "commit" | "close" | "log" | "cancelled_poll" };
 
 let producer: Producer;
 let consumer: Consumer;
 let reading: { controller: AbortController; result: Promise<object> };
 const results: Promise<object>[] = [];
+const warnings: string[] = [];
 
 function optionsOf(config: Config): object {
   const pem = (name: string) => {
@@ -42,6 +49,7 @@ function optionsOf(config: Config): object {
         !key.endsWith(".id") && /^(\d+|true|false)$/.test(text) ? JSON.parse(text) : text,
       ]),
   );
+  options.logger = { warn: (line: string) => warnings.push(line) };
   const tokenFile = config["token.file"];
   if (tokenFile) options.tokenCallback = () => readFileSync(tokenFile, "utf8");
   if (config["security.protocol"] !== "SSL") return options;
@@ -57,14 +65,17 @@ function failure(error: unknown): object {
   throw error;
 }
 
-async function send({ key, value, headers, timestamp_ms, ...place }: Sent): Promise<object> {
-  const { partition, offset } = await producer.send({
+function send({ key, value, headers, timestamp_ms, ...place }: Sent): Promise<SendResult> {
+  return producer.send({
     ...place,
     key: decoded(key),
     value: decoded(value),
     headers: headers.map(([name, text]) => [name, decoded(text)] as const),
     timestampMs: timestamp_ms,
   });
+}
+
+function placeOf({ partition, offset }: SendResult): object {
   return { partition, offset: offset === null ? null : Number(offset) };
 }
 
@@ -100,12 +111,15 @@ async function execute(command: Command): Promise<object> {
     case "send":
       for (const record of command.records) {
         await producer.ready();
-        results.push(send(record).catch(failure));
+        const receipt = send(record);
+        if (!command.unchecked) results.push(receipt.then(placeOf, failure));
       }
       return {};
-    case "flush":
+    case "flush": {
+      const receipts = results.splice(0);
       await producer.flush();
-      return { results: await Promise.all(results.splice(0)) };
+      return { results: await Promise.all(receipts) };
+    }
     case "consumer":
       consumer = new Consumer({
         topics: command.topics,
@@ -115,6 +129,11 @@ async function execute(command: Command): Promise<object> {
       return {};
     case "poll":
       return poll({ timeoutMs: command.timeout_ms });
+    case "cancelled_poll":
+      await poll({ signal: AbortSignal.abort() }).catch(failure);
+      return {};
+    case "log":
+      return { lines: warnings.splice(0) };
     case "begin_read": {
       const controller = new AbortController();
       reading = { controller, result: read(command.count, controller.signal) };
@@ -130,7 +149,10 @@ async function execute(command: Command): Promise<object> {
       await consumer.commit();
       return {};
     case "close":
-      await Promise.all([producer?.close(), consumer?.close()]);
+      results.length = 0;
+      for (const one of await Promise.allSettled([producer?.close(), consumer?.close()])) {
+        if (one.status === "rejected") throw one.reason;
+      }
       return {};
   }
 }
@@ -140,5 +162,5 @@ for await (const line of createInterface({ input: process.stdin })) {
   console.log(JSON.stringify(await execute(command).catch(failure)));
 }
 // A test that dies sends no close. No process.exit: the scenarios check that nothing stays alive.
-await execute({ op: "close" });
+await execute({ op: "close" }).catch(failure);
 process.stdin.destroy();

@@ -16,7 +16,7 @@ import {
   GroupCoordinatorService,
   type SessionRequest,
 } from "@millstream/client/v1/group_coordinator_service_pb";
-import { MetadataService } from "@millstream/client/v1/metadata_service_pb";
+import { MetadataService, NodeRole } from "@millstream/client/v1/metadata_service_pb";
 
 export const topic = "events";
 
@@ -46,7 +46,13 @@ export class FakeBroker {
   firstEpoch = 0;
   /** What every partition holds for readers. */
   values = ["a", "b", "c"];
+  logStart = 0n;
   committed: bigint | undefined;
+  /** The coordinator rejects commits with this reason. */
+  commitError: ErrorReason | undefined;
+  /** The host and port of the broker in the metadata. Undefined: it lists no broker. */
+  advertised: { host: string; port: number } | undefined;
+  leaderless: number[] = [];
   /** The broker reports a restored cluster to a client with another value. */
   history = 1;
   /** True: the coordinator answers nothing. */
@@ -65,9 +71,9 @@ export class FakeBroker {
   #session: PassThrough | undefined;
   #producerId = 0n;
 
-  static async start(context: TestContext): Promise<FakeBroker> {
+  static async start(context: TestContext, host = "127.0.0.1"): Promise<FakeBroker> {
     const fake = new FakeBroker();
-    await once(fake.#server.listen(0, "127.0.0.1"), "listening");
+    await once(fake.#server.listen(0, host), "listening");
     context.after(async () => {
       await Promise.allSettled(
         fake.#clients.map((one) => one.close({ signal: AbortSignal.abort() })),
@@ -91,7 +97,7 @@ export class FakeBroker {
     const consumer = new Consumer({
       ...this.#options(),
       topics: [topic],
-      autoOffsetReset: "earliest",
+      autoOffsetReset: options.groupId ? undefined : "earliest",
       autoCommitIntervalMs: 600_000,
       ...options,
     });
@@ -117,12 +123,15 @@ export class FakeBroker {
 
   #route(router: ConnectRouter): void {
     router.service(MetadataService, {
-      describeCluster: () => ({}),
+      describeCluster: () => ({
+        nodes: this.advertised && [{ nodeId: 1, roles: [NodeRole.BROKER], ...this.advertised }],
+      }),
       watchCluster: ({ history }) => this.#watch(history),
       describeTopics: () => {
         const { topicId, keyPartitioner } = this;
         const partitions = Array.from({ length: this.partitions }, (_, partition) => ({
           partition,
+          leaderId: this.leaderless.includes(partition) ? undefined : 1,
         }));
         return { topics: [{ name: topic, topicId, keyPartitioner, partitions }] };
       },
@@ -141,7 +150,10 @@ export class FakeBroker {
         answers: queries.map(({ topicId, position }) =>
           Buffer.compare(topicId, this.topicId)
             ? { error: ErrorReason.UNKNOWN_TOPIC, retry: RetryAdvice.AFTER_REFRESH }
-            : { offset: BigInt(position?.kind.case === "latest" ? this.values.length : 0) },
+            : {
+                offset:
+                  position?.kind.case === "latest" ? BigInt(this.values.length) : this.logStart,
+              },
         ),
       }),
       subscribe: ({ start }, { signal }) => this.#subscribe(start?.kind.value as bigint, signal),
@@ -167,7 +179,7 @@ export class FakeBroker {
 
   async *#subscribe(start: bigint, signal: AbortSignal) {
     this.onSubscribe(start);
-    if (start > this.values.length) throw refusal("OFFSET_OUT_OF_RANGE");
+    if (start > this.values.length || start < this.logStart) throw refusal("OFFSET_OUT_OF_RANGE");
     const all = this.values.map((value, index) => ({
       offset: BigInt(index),
       valueForm: { case: "valueText", value } as const,
@@ -189,6 +201,8 @@ export class FakeBroker {
         this.assign([0]);
       } else if (kind.case === "heartbeat") {
         answer(kind.value.owned.length ? "owns" : "owns nothing", "heartbeatAck");
+      } else if (kind.case === "commit" && this.commitError) {
+        answer("rejected", "commitResult", { results: [{ error: this.commitError }] });
       } else if (kind.case === "commit") {
         this.committed = kind.value.offsets[0]?.offset;
         answer(`commit ${this.committed}`, "commitResult", { results: [{}] });

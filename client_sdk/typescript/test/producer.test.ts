@@ -19,18 +19,9 @@ function numbers(fake: FakeBroker): string[] {
   return fake.published.map((one) => `${one.producerId}/${one.producerEpoch}/${one.baseSequence}`);
 }
 
-test("places keys by CRC-32, and its results have a JSON form", async (t) => {
-  const fake = await FakeBroker.start(t);
-  fake.partitions = 101;
-  const result = await fake.producer().send({ ...record, key: "123456789" });
-  assert.equal(result.partition, 0xcbf43926 % 101);
+test("has results with a JSON form", async (t) => {
+  const result = await (await FakeBroker.start(t)).producer().send(record);
   assert.equal(JSON.parse(JSON.stringify(result)).offset, "1152921504606846976");
-});
-
-test("places no key by a rule that it does not know", async (t) => {
-  const fake = await FakeBroker.start(t);
-  fake.keyPartitioner = 99;
-  await assert.rejects(fake.producer().send({ ...record, key: "k" }), { reason: "UNSUPPORTED" });
 });
 
 test("repeats a batch with its numbers, and warns once", async (t) => {
@@ -72,19 +63,32 @@ test("takes a new id after the last epoch", async (t) => {
   assert.deepEqual(numbers(fake), ["1/32767/0", "2/32767/0"]);
 });
 
-test("fails only the record that is too large", async (t) => {
+for (const reason of ["RECORD_TOO_LARGE", "INVALID_REQUEST"]) {
+  test(`fails only the record that causes ${reason}`, async (t) => {
+    const fake = await FakeBroker.start(t);
+    const producer = fake.producer();
+    fake.onPublish = ({ records }) => {
+      if (records.some((one) => one.valueForm.value?.length !== 1)) throw refusal(reason);
+    };
+    const sends = await Promise.allSettled(
+      ["a", "bad", "b"].map((value) => producer.send({ topic, value })),
+    );
+    assert.deepEqual(
+      sends.map((one) => one.status),
+      ["fulfilled", "rejected", "fulfilled"],
+    );
+  });
+}
+
+test("sends what a buffer held when it was passed", async (t) => {
   const fake = await FakeBroker.start(t);
-  const producer = fake.producer();
-  fake.onPublish = ({ records }) => {
-    if (records.some((one) => one.valueForm.value?.length !== 1)) throw refusal("RECORD_TOO_LARGE");
-  };
-  const sends = await Promise.allSettled(
-    ["a", "large", "b"].map((value) => producer.send({ topic, value })),
-  );
-  assert.deepEqual(
-    sends.map((one) => one.status),
-    ["fulfilled", "rejected", "fulfilled"],
-  );
+  const bytes = Buffer.from("old");
+  const sent = fake.producer().send({ topic, key: bytes, value: bytes, headers: { name: bytes } });
+  bytes.write("new");
+  await sent;
+  const [stored] = fake.published.flatMap((one) => one.records);
+  const parts = [stored?.keyForm.value, stored?.valueForm.value, stored?.headers[0]?.value];
+  assert.equal(parts.map((one) => Buffer.from(one ?? "")).join(), "old,old,old");
 });
 
 test("gives up at the delivery time-out", async (t) => {

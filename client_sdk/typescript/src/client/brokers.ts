@@ -1,14 +1,15 @@
 /** Calls to brokers, and the move to another one when one fails. */
 
 import type { SecureContext } from "node:tls";
-import { ConnectError } from "@connectrpc/connect";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { type Node, NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
 import { Connection } from "./connection.js";
-import { asError } from "./error.js";
+import { asError, MillstreamError } from "./error.js";
 import { FencedBrokerWatcher } from "./fenced_broker_watcher.js";
 import { uploadMs } from "./keepalive.js";
 import { Login } from "./login.js";
 import { addressesOf, type ClientSettings } from "./options.js";
+import { Resolver } from "./resolver.js";
 import { isTransient } from "./retry.js";
 import { callError } from "./status.js";
 import { secureContextOf } from "./tls.js";
@@ -30,6 +31,7 @@ export class Brokers {
   readonly #login: Login | undefined;
   readonly #connections = new Set<Connection>();
   readonly #bootstrap: string[];
+  readonly #resolver = new Resolver();
   readonly #fencedBrokerWatcher: FencedBrokerWatcher;
   // The addresses that failed since the brokers were last learnt.
   readonly #failed = new Set<string>();
@@ -42,7 +44,10 @@ export class Brokers {
     this.#secureContext = settings.tls && secureContextOf(settings.tls);
     this.#login = Login.of(settings);
     this.#fencedBrokerWatcher = new FencedBrokerWatcher(
-      (address) => new Connection(address, settings, this.#secureContext, { background: true }),
+      (address) =>
+        new Connection(address, settings, this.#secureContext, this.#resolver, {
+          background: true,
+        }),
       (live) => this.#setLive(live),
       this.#login,
     );
@@ -107,7 +112,12 @@ export class Brokers {
       return result;
     } catch (caught) {
       const cause = signal.reason ?? cancel.signal.reason ?? caught;
-      const error = cause instanceof ConnectError ? callError(cause, address) : asError(cause);
+      let error = cause instanceof ConnectError ? callError(cause, address) : asError(cause);
+      if (this.#lacksService(address, cause)) {
+        this.#drop(connection);
+        const message = `${address} is not a broker; its DNS record may be outdated`;
+        error = new MillstreamError("UNAVAILABLE", message, { retriable: true, cause: error });
+      }
       if (isTransient(error) && error.reason !== "UNKNOWN_TOPIC") this.#avoid(address);
       // Until the next look-up others forward its calls: they learn of a new leader before we do.
       if (error.reason === "UNAVAILABLE" || error.reason === "TIMED_OUT") this.#byId.delete(nodeId);
@@ -142,6 +152,12 @@ export class Brokers {
     this.#fencedBrokerWatcher.learn(byId);
   }
 
+  /** True if a broker's address has led to another server: all brokers have the SDK's methods. */
+  #lacksService(address: string, cause: unknown): boolean {
+    const unimplemented = cause instanceof ConnectError && cause.code === Code.Unimplemented;
+    return unimplemented && !cause.details.length && this.#live.includes(address);
+  }
+
   #avoid(address: string): void {
     if (this.#candidates.delete(address)) this.#candidates.add(address);
     this.#failed.add(address);
@@ -154,7 +170,7 @@ export class Brokers {
     for (const one of this.#connections) {
       if (one.address === address && one.calls.size < CALLS_MAX) return one;
     }
-    const connection = new Connection(address, this.settings, this.#secureContext);
+    const connection = new Connection(address, this.settings, this.#secureContext, this.#resolver);
     this.#connections.add(connection);
     return connection;
   }

@@ -8,6 +8,7 @@ import { BrokerService } from "../gen/millstream/v1/broker_service_pb.js";
 import { GroupCoordinatorService } from "../gen/millstream/v1/group_coordinator_service_pb.js";
 import { MetadataService } from "../gen/millstream/v1/metadata_service_pb.js";
 import type { ClientSettings } from "./options.js";
+import type { Resolver } from "./resolver.js";
 import { Session } from "./session.js";
 
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024;
@@ -27,6 +28,7 @@ export class Connection {
     readonly address: string,
     private readonly settings: ClientSettings,
     private readonly secureContext: tls.SecureContext | undefined,
+    private readonly resolver: Resolver,
     /** A connection in the background does not keep Node alive. */
     private readonly role = { background: false },
   ) {
@@ -58,7 +60,9 @@ export class Connection {
           if (!current?.usable) current = this.#open(authority);
           const session = current;
           await session.connected;
-          return session.request({ ...headers, ":method": method, ":path": path }, options);
+          // Node's own `:authority` lacks the brackets of an IPv6 address, which proxies reject.
+          const target = { ":method": method, ":authority": this.address, ":path": path };
+          return session.request({ ...headers, ...target }, options);
         },
         notifyResponseByteRead: () => {},
       },
@@ -67,17 +71,22 @@ export class Connection {
 
   #open(authority: string): Session {
     if (this.#closedBy) throw this.#closedBy;
-    const { address, secureContext } = this;
+    const { address, secureContext, resolver } = this;
     const colon = address.lastIndexOf(":");
     const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
     const port = Number(address.slice(colon + 1));
     const servername = net.isIP(host) ? undefined : host;
+    const target = { host, port, autoSelectFamily: true, lookup: resolver.lookup(address) };
     const socket = secureContext
-      ? tls.connect({ host, port, servername, secureContext, ALPNProtocols: ["h2"] })
-      : net.connect({ host, port });
+      ? tls.connect({ ...target, servername, secureContext, ALPNProtocols: ["h2"] })
+      : net.connect(target);
     const session = new Session(authority, socket, this.settings, this.role);
     this.#sessions.add(session);
     socket.once("close", () => this.#sessions.delete(session));
+    socket.once("connect", () => {
+      const { remoteAddress = "" } = socket;
+      socket.once("close", () => resolver.noteClosed(address, remoteAddress));
+    });
     return session;
   }
 }

@@ -6,6 +6,7 @@ import { TLSSocket } from "node:tls";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { Keepalive } from "./keepalive.js";
 import type { ClientSettings } from "./options.js";
+import { NotConnected } from "./status.js";
 
 // Node's 64 KiB would limit a consumer to about 1 MB/s at a round trip of 50 ms. The stream window
 // is also what a partition holds in memory beyond its share of `fetchMaxBytes`.
@@ -51,12 +52,13 @@ export class Session {
     this.connected = new Promise((resolve, reject) => {
       // These listeners stay for good: an `error` event without one would crash the application.
       // Once the session is connected, its streams report the failure to their callers.
-      socket.on("error", reject);
-      session.on("error", reject);
+      const fail = (error: Error) => reject(new NotConnected(error));
+      socket.on("error", fail);
+      session.on("error", fail);
       session.once("close", () => {
         clearTimeout(connecting);
         clearTimeout(this.#timer);
-        reject(new ConnectError("the connection was closed", Code.Unavailable));
+        fail(new Error("the connection was closed"));
       });
       session.once("connect", () => {
         if (!session.destroyed) session.setLocalWindowSize(SESSION_WINDOW_BYTES);

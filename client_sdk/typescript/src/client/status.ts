@@ -1,7 +1,7 @@
 /** Turns gRPC statuses and partial results into errors. */
 
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
-import { Code, type ConnectError } from "@connectrpc/connect";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { ErrorReason, RetryAdvice } from "../gen/millstream/v1/errors_pb.js";
 import { MillstreamError, type Reason, RejectedRecords } from "./error.js";
 
@@ -10,6 +10,15 @@ const REFUSALS = new Map<Code, Reason>([
   [Code.PermissionDenied, "PERMISSION_DENIED"],
   [Code.Unauthenticated, "UNAUTHENTICATED"],
 ]);
+
+/** A connection attempt has failed, so the call was not sent. */
+export class NotConnected extends Error {
+  constructor(cause: Error) {
+    // For a name with several addresses, Node's error has an empty message.
+    const attempts: Error[] = cause instanceof AggregateError ? cause.errors : [cause];
+    super(attempts.map((one) => ConnectError.from(one).rawMessage).join(", "), { cause });
+  }
+}
 
 function advisesRetry(advice: string | undefined): boolean {
   return advice === "LATER" || advice === "AFTER_REFRESH";
@@ -59,10 +68,9 @@ export function callError(status: ConnectError, address: string): MillstreamErro
   if (refusal && !status.rawMessage.startsWith("protocol error")) {
     return new MillstreamError(refusal, message);
   }
-  const syscall = (status.cause as NodeJS.ErrnoException | undefined)?.syscall;
   return new MillstreamError("UNAVAILABLE", message, {
     retriable: true,
-    indeterminate: syscall !== "connect" && syscall !== "getaddrinfo",
+    indeterminate: !(status.cause instanceof NotConnected),
     cause: status.cause,
   });
 }

@@ -18,7 +18,7 @@ export function secureContextOf(options: TlsOptions): SecureContext {
     throw new MillstreamError("INVALID_CONFIG", "tls must have both cert and key, or neither");
   }
   try {
-    // A trusted CA need not be a root. Node.js has this option since 20.18 and 22.9.
+    // A trusted CA need not be a root.
     return createSecureContext({ ...tls, allowPartialTrustChain: true });
   } catch (cause) {
     if (ENCRYPTED.test(String(tls.key))) {

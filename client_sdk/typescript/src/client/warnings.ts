@@ -18,11 +18,14 @@ export class Warnings {
     }
   }
 
-  /** Tells at once, then once a minute for the same activity and reason. */
-  retrying(activity: string, error: MillstreamError): void {
-    const key = `${activity} ${error.reason}`;
+  /** Logs at once, and then at most once a minute for the same key. */
+  recurring(key: string, message: string): void {
     if (performance.now() - (this.#toldAtMs.get(key) ?? -Infinity) < REPEAT_MS) return;
     this.#toldAtMs.set(key, performance.now());
-    this.tell(`cannot ${activity}, retrying: ${error.message} (${error.reason})`);
+    this.tell(message);
+  }
+
+  retrying(activity: string, { reason, message }: MillstreamError): void {
+    this.recurring(`${activity} ${reason}`, `cannot ${activity}, retrying: ${message} (${reason})`);
   }
 }

@@ -1,11 +1,12 @@
 /** The partitions that a consumer owns, and those that it should own. */
 
 import type { Cluster } from "../client/cluster.js";
-import type { MillstreamError } from "../client/error.js";
+import { MillstreamError } from "../client/error.js";
 import { Condition } from "../client/waiting.js";
 import { Denials } from "./denials.js";
+import type { Position } from "./offsets.js";
 import type { ConsumerSettings } from "./options.js";
-import { Reader, type ReaderOwner, type Visit } from "./reader.js";
+import { type Origin, Reader, type ReaderOwner, type Visit } from "./reader.js";
 import {
   type ConsumerRecord,
   nameOf,
@@ -20,6 +21,7 @@ export class Assignment implements ReaderOwner {
   readonly doubted = new Condition();
   readonly denials = new Denials(this.changed);
   readonly visits = new Map<string, Visit>();
+  readonly origins: WeakMap<ConsumerRecord, Origin> | undefined;
   /** Owned, but the application has not been told. */
   readonly fresh = new Set<Reader>();
   /** Owned, and to be released. */
@@ -41,7 +43,10 @@ export class Assignment implements ReaderOwner {
   constructor(
     readonly settings: ConsumerSettings,
     readonly cluster: Cluster,
-  ) {}
+    readonly commitStarts: () => Promise<void> | undefined,
+  ) {
+    this.origins = settings.groupId && !settings.enableAutoCommit ? new WeakMap() : undefined;
+  }
 
   get shareBytes(): number {
     return this.settings.fetchMaxBytes / this.#byName.size;
@@ -85,6 +90,30 @@ export class Assignment implements ReaderOwner {
     for (const reader of this.#inUse) reader.processed = reader.delivered;
     this.#inUse.clear();
     this.changed.notify();
+  }
+
+  /** The position after the last of these records in each partition, unless that has moved. */
+  positionsAfter(records: readonly ConsumerRecord[]): Map<Reader, Position> {
+    if (!this.origins) {
+      throw new MillstreamError(
+        "INVALID_CONFIG",
+        "commit({ records }) needs enableAutoCommit: false, because automatic commits include " +
+          "every record that was read ahead",
+      );
+    }
+    const positions = new Map<Reader, Position>();
+    for (const record of records) {
+      const origin = this.origins.get(record);
+      if (!origin) {
+        const message = "records must be the objects that this consumer returned, not copies";
+        throw new MillstreamError("INVALID_REQUEST", message);
+      }
+      const { reader, moves, next } = origin;
+      if (moves === reader.moves && next.offset > (positions.get(reader)?.offset ?? -1n)) {
+        positions.set(reader, next);
+      }
+    }
+    return positions;
   }
 
   /** Takes buffered records, or throws the failure of a partition; never both. */

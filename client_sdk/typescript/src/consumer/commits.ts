@@ -22,6 +22,8 @@ function rewinds(reader: Reader, { seeks }: PositionToCommit): boolean {
 
 interface Commit {
   positions: Map<Reader, PositionToCommit>;
+  /** True: a partition that the consumer no longer reads is skipped, and is not a failure. */
+  skipsRevoked: boolean;
   /** The first failure that no retry mends. Other partitions go on. */
   refusal?: MillstreamError;
   /** True if an attempt was left without an answer. */
@@ -30,21 +32,44 @@ interface Commit {
   oldDenial: MillstreamError | undefined;
 }
 
+// The partition is being revoked because its offset was reset, or its topic was deleted.
+const REVOKING = new Set(["INVALID_COMMIT_OFFSET", "UNKNOWN_TOPIC"]);
+
 export class Commits {
   /** Resolves when all commits so far have ended, well or not. */
   settled: Promise<void> = Promise.resolve();
+  #starts: Promise<void> | undefined;
 
   constructor(
     private readonly assignment: Assignment,
     private readonly member: () => Member,
   ) {}
 
-  /** Commits the positions that these readers have now. */
-  add(readers: Reader[], mark: "delivered" | "processed"): Promise<void> {
+  addProcessed(readers: Reader[]): Promise<void> {
+    return this.#add(readers.map((reader) => [reader, reader.processed]));
+  }
+
+  /** Commits positions that the program has named, except those of revoked partitions. */
+  addNamed(positions: Map<Reader, Position>): Promise<void> {
+    return this.#add(positions, true);
+  }
+
+  /** Commits the start positions that readers wait for. Callers that overlap share one commit. */
+  addStarts(): Promise<void> {
+    this.#starts ??= this.addProcessed(
+      this.assignment.readers.filter((reader) => reader.mustCommitStart),
+    ).finally(() => {
+      this.#starts = undefined;
+    });
+    return this.#starts;
+  }
+
+  #add(positions: Iterable<[Reader, Position | undefined]>, skipsRevoked = false): Promise<void> {
     const { settings, cluster } = this.assignment;
-    const commit: Commit = { positions: new Map(), unsure: false, oldDenial: this.member().denial };
-    for (const reader of readers) {
-      if (reader[mark]) commit.positions.set(reader, { ...reader[mark], seeks: reader.seeks });
+    const oldDenial = this.member().denial;
+    const commit: Commit = { positions: new Map(), skipsRevoked, unsure: false, oldDenial };
+    for (const [reader, position] of positions) {
+      if (position) commit.positions.set(reader, { ...position, seeks: reader.seeks });
     }
     const earlier = this.settled;
     const late = "the commit did not complete within defaultApiTimeoutMs";
@@ -98,12 +123,8 @@ export class Commits {
         continue;
       }
       commit.positions.delete(reader);
-      if (error) {
-        commit.refusal ??= error;
-      } else {
-        reader.committed = offset;
-        reader.committedSeeks = seeks;
-      }
+      if (!error) reader.noteCommitted(offset, seeks);
+      else if (!(commit.skipsRevoked && REVOKING.has(error.reason))) commit.refusal ??= error;
     }
     if (again) throw again;
   }
@@ -119,6 +140,7 @@ export class Commits {
         commit.positions.delete(reader);
       } else if (reader.stopped) {
         commit.positions.delete(reader);
+        if (commit.skipsRevoked) continue;
         commit.refusal ??= new MillstreamError(
           "UNKNOWN_MEMBER",
           `${nameOf(reader.id)} was lost before the commit, so its records may be read again`,

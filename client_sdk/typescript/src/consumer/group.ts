@@ -83,7 +83,7 @@ export class Group {
     const { readers, fresh, cluster } = this.assignment;
     // `onAssign` may still choose another start for a new partition.
     const announced = readers.filter((one) => !fresh.has(one));
-    await this.commits.add(announced, "processed").catch((caught) => {
+    await this.commits.addProcessed(announced).catch((caught) => {
       if (!this.closing.aborted) cluster.warnings.retrying("commit", asError(caught));
     });
   }

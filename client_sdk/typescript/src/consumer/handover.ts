@@ -1,5 +1,6 @@
 /** Tells the application of partitions that come and go, and commits before it releases one. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { asError, MillstreamError } from "../client/error.js";
 import type { Assignment } from "./assignment.js";
 import type { Group } from "./group.js";
@@ -12,7 +13,11 @@ export function partitionsOf(readers: Reader[]): TopicPartition[] {
     .sort((one, other) => one.topic.localeCompare(other.topic) || one.partition - other.partition);
 }
 
+// Identifies the call of a hook from which the running code descends.
+const hookCall = new AsyncLocalStorage<symbol>();
+
 export class Handover {
+  #hookCall: symbol | undefined;
   // It outlives a poll that times out or is aborted.
   #running: Promise<void> | undefined;
   #failure: MillstreamError | undefined;
@@ -21,6 +26,11 @@ export class Handover {
     private readonly assignment: Assignment,
     private readonly group: Group | undefined,
   ) {}
+
+  /** False for code that runs beside a hook, and for a timer that a finished hook has started. */
+  get calledByHook(): boolean {
+    return this.#hookCall !== undefined && hookCall.getStore() === this.#hookCall;
+  }
 
   /** Starts what is due, while no record is in use. True if records may be handed out. */
   advance(): boolean {
@@ -67,19 +77,24 @@ export class Handover {
     const announced = readers.filter((one) => !fresh.has(one));
     // A hook that failed may have left work undone.
     if ((await this.#call("onRevoke", announced)) && settings.enableAutoCommit) {
-      await this.group?.commits.add(readers, "processed");
+      await this.group?.commits.addProcessed(readers);
     }
     await this.group?.commits.settled;
   }
 
   /** True unless the hook threw. */
   async #call(hook: "onAssign" | "onRevoke" | "onLost", readers: Reader[]): Promise<boolean> {
+    const callback = this.assignment.settings[hook];
+    if (!callback || !readers.length) return true;
+    this.#hookCall = Symbol(hook);
     try {
-      if (readers.length) await this.assignment.settings[hook]?.(partitionsOf(readers));
+      await hookCall.run(this.#hookCall, callback, partitionsOf(readers));
       return true;
     } catch (cause) {
       this.#failure ??= new MillstreamError("HOOK_FAILED", `${hook} threw ${cause}`, { cause });
       return false;
+    } finally {
+      this.#hookCall = undefined;
     }
   }
 

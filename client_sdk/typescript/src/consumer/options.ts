@@ -15,12 +15,12 @@ import {
   TEXT,
   TOPIC,
 } from "../client/validation.js";
-import type { TopicPartition } from "./record.js";
+import type { ConsumerRecord, TopicPartition } from "./record.js";
 
 /**
  * A rebalance callback. It starts during a poll or `close`, and is awaited before more records are
- * returned. It may commit and seek, but must not poll or close. If it throws, a poll or `close`
- * fails with `HOOK_FAILED`.
+ * returned. It may seek and commit, but not poll or close. Its `commit()` includes only processed
+ * records. If it throws, a poll or `close` fails with `HOOK_FAILED`.
  */
 export type PartitionsHook = (partitions: TopicPartition[]) => unknown;
 
@@ -32,7 +32,11 @@ export interface ConsumerOptions extends ClientOptions {
   groupId?: string;
   /** The client id, which appears in group descriptions. Default: `millstream-typescript`. */
   clientId?: string;
-  /** Where to start without a valid offset. With `none`, a poll throws. Default: `latest`. */
+  /**
+   * Where to start without a committed offset. In a group, `latest` is committed before any record
+   * is returned. With `none`, a poll throws, also if the records at the position were deleted.
+   * Default: `earliest` with a `groupId`, and `latest` without one.
+   */
   autoOffsetReset?: "earliest" | "latest" | "none";
   /** Commit processed records regularly, and before partitions are released. Default: true. */
   enableAutoCommit?: boolean;
@@ -65,6 +69,20 @@ export interface PollOptions extends WaitOptions {
   timeoutMs?: number;
 }
 
+/** The options of one commit. */
+export interface CommitOptions extends WaitOptions {
+  /**
+   * Commit only these records, and all earlier records of their partitions. They must be the
+   * objects that this consumer returned, and `enableAutoCommit` must be false. A record is skipped
+   * if its partition has since been revoked, lost or moved to another position.
+   */
+  records?: readonly ConsumerRecord[];
+}
+
+export const COMMIT_RULES: Rules<CommitOptions> = {
+  signal: SIGNAL,
+  records: ["an array of records", Array.isArray],
+};
 export const POLL_RULES: Rules<PollOptions> = { signal: SIGNAL, timeoutMs: integer(0) };
 
 const HOOK: Rule = ["a function", (value) => typeof value === "function"];
@@ -95,10 +113,11 @@ const RULES: Rules<ConsumerOptions> = {
 export type ConsumerSettings = ReturnType<typeof consumerSettings>;
 
 export function consumerSettings(options: ConsumerOptions) {
+  const given = checked("INVALID_CONFIG", "a consumer's options", options, RULES, ["topics"]);
   return {
     ...CLIENT_DEFAULTS,
     clientId: "millstream-typescript",
-    autoOffsetReset: "latest" as const,
+    autoOffsetReset: given.groupId ? ("earliest" as const) : ("latest" as const),
     enableAutoCommit: true,
     autoCommitIntervalMs: 5_000,
     sessionTimeoutMs: 10_000,
@@ -106,7 +125,7 @@ export function consumerSettings(options: ConsumerOptions) {
     maxPollRecords: 500,
     fetchMaxBytes: 16 * 1024 * 1024,
     defaultApiTimeoutMs: 60_000,
-    ...checked("INVALID_CONFIG", "a consumer's options", options, RULES, ["topics"]),
+    ...given,
     topics: [...new Set(options.topics)],
   };
 }

@@ -5,7 +5,7 @@ import { asError, MillstreamError } from "../client/error.js";
 import { RESTORED } from "../client/history.js";
 import { isTransient, retry } from "../client/retry.js";
 import { Condition, pause, throwIfAborted } from "../client/waiting.js";
-import type { SubscribedGap } from "../gen/millstream/v1/broker_service_pb.js";
+import type { SubscribedGap, SubscribedRecord } from "../gen/millstream/v1/broker_service_pb.js";
 import { DENIAL_PAUSE_MS, type Denials, isDenial } from "./denials.js";
 import { fetchCommitted, listOffset, type Position } from "./offsets.js";
 import type { ConsumerSettings } from "./options.js";
@@ -23,6 +23,15 @@ export interface Visit {
   readonly restores: number;
 }
 
+/** Where a delivered record came from, which decides whether it may still be committed. */
+export interface Origin {
+  readonly reader: Reader;
+  /** The reader's `moves` at the delivery. */
+  readonly moves: number;
+  /** The position after the record. */
+  readonly next: Position;
+}
+
 export interface ReaderOwner {
   readonly settings: ConsumerSettings;
   readonly cluster: Cluster;
@@ -35,6 +44,14 @@ export interface ReaderOwner {
   readonly denials: Denials;
   /** By the name of the partition. Outlives readers. */
   readonly visits: Map<string, Visit>;
+  /** Undefined unless the program may commit named records. */
+  readonly origins: WeakMap<ConsumerRecord, Origin> | undefined;
+  /** Commits the positions of the readers with `mustCommitStart`. */
+  commitStarts(): Promise<void> | undefined;
+}
+
+function positionAfter({ offset, leaderEpoch }: SubscribedRecord): Position {
+  return { offset: offset + 1n, leaderEpoch };
 }
 
 export class Reader {
@@ -47,6 +64,10 @@ export class Reader {
   seeks = 0;
   /** How often it had sought when it reached the committed offset. */
   committedSeeks = 0;
+  /** How often the position was set, by a seek or otherwise. */
+  moves = 0;
+  /** True from a group's start at the log end until that position is committed. */
+  mustCommitStart = false;
   /** To be thrown by the next poll. */
   failure: MillstreamError | undefined;
   /** The last denial since the last seek. A seek that waits for its offset throws it. */
@@ -59,6 +80,8 @@ export class Reader {
   // Of the record before that. With it the broker notices a log that was cut and has grown again.
   #lastEpoch: number | undefined;
   #needsCommitted = true;
+  // The offsets from the first delivered record that is not committed to after the last one.
+  #uncommitted: { start: bigint; end: bigint } | undefined;
   #leader: number | undefined;
   // Whoever comes back from an await checks this before changing anything: a seek may have come.
   #run = new AbortController();
@@ -69,6 +92,20 @@ export class Reader {
     start: SeekTarget | undefined,
   ) {
     this.startAt(start);
+  }
+
+  /** The number of delivered records that are not committed. Gaps between them count too. */
+  get uncommitted(): number {
+    return this.#uncommitted ? Number(this.#uncommitted.end - this.#uncommitted.start) : 0;
+  }
+
+  noteCommitted(offset: bigint, seeks: number): void {
+    this.committed = offset;
+    this.committedSeeks = seeks;
+    this.mustCommitStart = false;
+    const range = this.#uncommitted;
+    if (range && offset >= range.end) this.#uncommitted = undefined;
+    else if (range && offset > range.start) range.start = offset;
   }
 
   /** Moves at the application's request, so the next commit may lower the group's offset. */
@@ -95,15 +132,27 @@ export class Reader {
 
   take(max: number): ConsumerRecord[] {
     const messages = this.#buffer.take(max);
+    const [first] = messages;
     const last = messages.at(-1);
-    if (!last) return [];
+    if (!first || !last) return [];
     // What follows an empty buffer may be the end of a gap.
-    this.delivered =
+    const end =
       !this.#buffer.bytes && typeof this.#next === "bigint"
         ? { offset: this.#next, leaderEpoch: this.#lastEpoch }
-        : { offset: last.offset + 1n, leaderEpoch: last.leaderEpoch };
+        : positionAfter(last);
+    this.delivered = end;
+    const { start = first.offset } = this.#uncommitted ?? {};
+    this.#uncommitted = { start, end: last.offset + 1n };
     if (this.#buffer.bytes < this.owner.shareBytes) this.#taken.notify();
-    return messages.map((message) => new ConsumerRecord(this.id.topic, message));
+    return messages.map((message) => {
+      const record = new ConsumerRecord(this.id.topic, message);
+      this.owner.origins?.set(record, {
+        reader: this,
+        moves: this.moves,
+        next: message === last ? end : positionAfter(message),
+      });
+      return record;
+    });
   }
 
   stop(): void {
@@ -113,9 +162,15 @@ export class Reader {
   }
 
   #moveTo(target: SeekTarget | undefined, leaderEpoch?: number): void {
+    this.moves++;
+    this.mustCommitStart = false;
+    // After a move back, the records from the target on count as not delivered.
+    const range = this.#uncommitted;
+    if (range && typeof target === "bigint" && target < range.end) {
+      this.#uncommitted = target > range.start ? { ...range, end: target } : undefined;
+    }
     this.#lastEpoch = leaderEpoch;
     this.#next = target;
-    // The start is committed too: the next owner would find a later "latest", and skip records.
     this.delivered = typeof target === "bigint" ? { offset: target, leaderEpoch } : undefined;
     this.processed = this.delivered;
     const { visits, cluster, changed } = this.owner;
@@ -206,16 +261,19 @@ export class Reader {
       await changed.until(() => !this.#buffer.bytes && this.processed === this.delivered, signal);
       const policy = settings.autoOffsetReset;
       // By id: the failure may be that of another topic with this name.
-      const reset = await listOffset(
-        cluster,
-        this.id,
-        policy === "latest" ? policy : "earliest",
-        signal,
-      );
-      throwIfAborted(signal);
+      const start = await listOffset(cluster, this.id, "earliest", signal);
       if (error.reason !== "OFFSET_OUT_OF_RANGE" || policy === "none") throw error;
+      const position = this.delivered?.offset ?? offset;
+      const deleted = position < start;
+      const reset =
+        deleted || policy === "earliest"
+          ? start
+          : await listOffset(cluster, this.id, "latest", signal);
+      throwIfAborted(signal);
       cluster.warnings.tell(
-        `${nameOf(this.id)}: ${error.message}; the position is reset to offset ${reset}, so records may be skipped`,
+        deleted
+          ? `${nameOf(this.id)}: offsets ${position} to ${start - 1n} were deleted before they were read; the consumer continues at offset ${start}`
+          : `${nameOf(this.id)}: ${error.message}; the position is reset to offset ${reset}, so records may be skipped`,
       );
       // The log may have been cut below the committed offset, which then has moved too.
       this.#needsCommitted = true;
@@ -234,11 +292,11 @@ export class Reader {
       );
     const checked = await checkHistory();
     if (!cluster.known(this.id.topic)) await cluster.lookUp(this.id.topic, signal);
-    if (settings.groupId && this.#needsCommitted) {
+    if (settings.groupId && (this.#needsCommitted || this.mustCommitStart)) {
       const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
       throwIfAborted(signal);
       this.committed = committed?.offset;
-      if (committed && this.#next === undefined)
+      if (committed && (this.#next === undefined || this.mustCommitStart))
         this.#moveTo(committed.offset, committed.leaderEpoch);
       this.#needsCommitted = false;
     }
@@ -247,13 +305,33 @@ export class Reader {
     // The check may have failed only because the restored cluster was still starting.
     if (!checked) await checkHistory();
     throwIfAborted(signal);
+    const isFirstStart = this.#next === undefined;
     const target = this.#next ?? this.#startWithoutOffset();
     const found =
       target === "latest" ? await listOffset(cluster, this.id, target, signal) : earliest;
     throwIfAborted(signal);
     const offset = typeof target === "bigint" ? target : found;
     if (offset !== this.#next) this.#moveTo(offset);
+    if (settings.groupId && isFirstStart && target === "latest") this.mustCommitStart = true;
+    await this.#commitStart(signal);
     return offset;
+  }
+
+  /** Without this commit, the next owner would find a later log end offset, and skip records. */
+  async #commitStart(signal: AbortSignal): Promise<void> {
+    while (this.mustCommitStart) {
+      try {
+        await this.owner.commitStarts();
+      } catch (caught) {
+        const error = asError(caught);
+        // The commit is shared, so the failure may be that of another partition.
+        if (!this.mustCommitStart) break;
+        if (isDenial(error)) throw error;
+        const message = `the commit of the start offset failed: ${error.message}`;
+        throw new MillstreamError(error.reason, message, { ...error, retriable: true });
+      }
+      throwIfAborted(signal);
+    }
   }
 
   #subscribe(offset: bigint, signal: AbortSignal): Promise<never> {

@@ -3,6 +3,7 @@
 import { withFate } from "../client/error.js";
 import { onAbort } from "../client/waiting.js";
 import type { PublishedRecord } from "../gen/millstream/v1/broker_service_pb.js";
+import type { Receipt } from "./receipt.js";
 import type { PreparedRecord } from "./record.js";
 
 /** Where a record was stored. */
@@ -25,39 +26,35 @@ export class SendResult {
 
 export class Delivery {
   readonly createdMs = performance.now();
-  readonly result: Promise<SendResult>;
   /** True once its batch has a sequence number, after which the send cannot be cancelled. */
   numbered = false;
   aborted = false;
-  #resolve!: (result: SendResult) => void;
-  #reject!: (error: unknown) => void;
+  /** True if its key was mapped to a partition with metadata from before the send. */
+  hashedFromCache = false;
   readonly #unlink: () => void;
 
   constructor(
     readonly record: PreparedRecord,
+    private readonly receipt: Receipt<SendResult>,
     signal: AbortSignal | undefined,
     private readonly onEnd: (delivery: Delivery) => void,
   ) {
-    this.result = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
     this.#unlink = onAbort(signal, (error) => {
       this.aborted = true;
-      this.#reject(withFate(error, this.numbered));
+      receipt.reject(withFate(error, this.numbered));
     });
   }
 
   succeed(partition: number, stored: PublishedRecord | undefined): void {
     const timestampMs = Number(stored?.timestampMs ?? this.record.timestampMs);
-    this.#resolve(
+    this.receipt.resolve(
       new SendResult(this.record.topic, partition, stored?.offset ?? null, timestampMs),
     );
     this.end();
   }
 
   fail(error: unknown): void {
-    this.#reject(error);
+    this.receipt.reject(error);
     this.end();
   }
 

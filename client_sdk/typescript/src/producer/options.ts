@@ -18,6 +18,11 @@ export interface ProducerOptions extends ClientOptions {
   bufferMemory?: number;
   /** A batch fails if it is not acknowledged this long after its first send. Default: 2 minutes. */
   deliveryTimeoutMs?: number;
+  /**
+   * The hash that maps keys to partitions: librdkafka's CRC-32, or the murmur2 of Kafka's Java
+   * client. Default: the topic's hash.
+   */
+  partitioner?: "consistent_random" | "murmur2_random";
 }
 
 const RULES: Rules<ProducerOptions> = {
@@ -27,6 +32,10 @@ const RULES: Rules<ProducerOptions> = {
   maxRequestSize: integer(1024, 15 * MIB - 1024),
   bufferMemory: integer(16 * 1024),
   deliveryTimeoutMs: integer(1),
+  partitioner: [
+    '"consistent_random" or "murmur2_random"',
+    (value) => value === "consistent_random" || value === "murmur2_random",
+  ],
 };
 
 export type ProducerSettings = ReturnType<typeof producerSettings>;

@@ -15,7 +15,7 @@ import { TopicRouter } from "./topic_router.js";
  * Sends records to topics, and connects on first use. Retries neither duplicate records nor reorder
  * them within a partition.
  */
-export class Producer {
+export class Producer implements AsyncDisposable {
   readonly #settings: ProducerSettings;
   readonly #cluster: Cluster;
   readonly #identities: Identities;
@@ -27,19 +27,25 @@ export class Producer {
     this.#settings = producerSettings(options);
     this.#cluster = new Cluster(this.#settings, { createMissing: true });
     this.#identities = new Identities(this.#cluster);
-    this.#backlog = new Backlog(this.#settings.bufferMemory);
+    this.#backlog = new Backlog(this.#settings.bufferMemory, this.#cluster.warnings);
   }
 
   /**
    * Resolves when all in-sync replicas have the record. Concurrent sends share batches. An abort
    * cancels the send. If it is too late to cancel, the error is `indeterminate`.
+   *
+   * If the program ignores the promise, `flush` or `close` reports the failure. If it calls
+   * neither, the process prints the failure when it exits, and its exit code is 1.
    */
   send(record: ProducerRecord, options?: WaitOptions): Promise<SendResult> {
+    // No flush may follow a close, so this rejection is an ordinary one.
+    if (this.#closing)
+      return Promise.reject(new MillstreamError("CLOSED", "the producer is closed"));
+    const receipt = this.#backlog.newReceipt();
     // Not async: handlers of this very promise run before a flush that waits for it returns.
     try {
       const signal = signalOf(options);
       throwIfAborted(signal);
-      if (this.#closing) throw new MillstreamError("CLOSED", "the producer is closed");
       const prepared = prepare(record);
       const { maxRequestSize, lingerMs } = this.#settings;
       if (prepared.bytes > maxRequestSize) {
@@ -48,13 +54,13 @@ export class Producer {
           `a record of ${prepared.bytes} bytes exceeds maxRequestSize, ${maxRequestSize}`,
         );
       }
-      const delivery = this.#backlog.add(prepared, signal);
+      const delivery = this.#backlog.add(prepared, receipt, signal);
       this.#router(prepared.topic).add(delivery);
       if (lingerMs && this.#backlog.crowded) this.#hurry();
-      return delivery.result;
     } catch (caught) {
-      return Promise.reject(caught);
+      receipt.reject(caught);
     }
+    return receipt;
   }
 
   /** Waits until half of `bufferMemory` is free. Use it in loops that do not await their sends. */
@@ -62,21 +68,36 @@ export class Producer {
     await this.#backlog.room(signalOf(options));
   }
 
-  /** Sends all buffered records and waits for them. Each send reports its own failure. */
+  /**
+   * Sends all buffered records and waits for them. Throws the first failure of a record whose
+   * promise the program has ignored, unless an earlier flush has thrown since that failure.
+   */
   async flush(options?: WaitOptions): Promise<void> {
     this.#hurry();
     await this.#backlog.drained(signalOf(options));
+    await this.#backlog.reportFailures();
   }
 
-  /** Flushes and disconnects. An abort disconnects at once, and pending sends fail as `CLOSED`. */
+  /**
+   * Sends all buffered records, disconnects, and then throws as `flush` does. An abort disconnects
+   * at once, and pending sends fail as `CLOSED`.
+   */
   async close(options?: WaitOptions): Promise<void> {
     const signal = signalOf(options);
     this.#closing = true;
+    this.#hurry();
     try {
-      await this.flush({ signal });
+      await this.#backlog.drained(signal);
     } finally {
       this.#cluster.close();
+      await this.#backlog.drained();
+      await this.#backlog.reportFailures();
     }
+  }
+
+  /** Same as `close()`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   #hurry(): void {

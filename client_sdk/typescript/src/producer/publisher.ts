@@ -3,13 +3,29 @@
 import type { Cluster } from "../client/cluster.js";
 import { asError, MillstreamError, RejectedRecords, withFate } from "../client/error.js";
 import { RESTORED } from "../client/history.js";
-import { retry } from "../client/retry.js";
+import { isTransient, retry } from "../client/retry.js";
+import { resultError } from "../client/status.js";
 import { Acks, type PublishedRecord } from "../gen/millstream/v1/broker_service_pb.js";
+import type { Delivery } from "./delivery.js";
 import type { Identities, Identity } from "./identity.js";
 import { checkPartition } from "./partitioner.js";
-import type { PreparedRecord } from "./record.js";
 
 const SEQUENCE_MODULUS = 2 ** 31;
+const SIGNS_OF_RECREATION = new Set(["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "UNKNOWN_PRODUCER"]);
+
+/** The topic for which the records' partition was chosen is gone, and they are not stored. */
+export class TopicRecreated extends MillstreamError {
+  constructor(topic: string) {
+    super("UNKNOWN_TOPIC", `topic ${topic} was recreated`);
+  }
+}
+
+/** The topic for which the partitions of all queued records were chosen. */
+export interface Placement {
+  readonly topicId: Uint8Array;
+  /** True if the topic is known to have been recreated since. */
+  readonly outdated: boolean;
+}
 
 export class Publisher {
   #identity: Identity | undefined;
@@ -22,40 +38,48 @@ export class Publisher {
     private readonly identities: Identities,
     private readonly topic: string,
     readonly partition: number,
+    private readonly placement: Placement,
   ) {}
 
   /** One at a time: unary calls can overtake each other. Empty if the offsets are not known. */
-  async publish(records: PreparedRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+  async publish(batch: Delivery[], signal: AbortSignal): Promise<PublishedRecord[]> {
     const { restores } = this.cluster.history;
     this.#unsure = false;
     try {
       const stored = await retry(
         signal,
-        () => this.#attempt(records, signal),
+        () => this.#attempt(batch, signal),
         (error) => this.#recover(error, signal),
       );
-      this.#sequence = (this.#sequence + records.length) % SEQUENCE_MODULUS;
+      this.#sequence = (this.#sequence + batch.length) % SEQUENCE_MODULUS;
       return stored;
     } catch (caught) {
       // Under the same numbers the next batch could be taken for a repeat of this one.
       this.#endEpoch();
       // The leader has expected this sequence number, so no earlier attempt has stored the batch.
       if (caught instanceof RejectedRecords) throw caught;
+      if (caught instanceof TopicRecreated) throw caught;
       const error = withFate(caught, this.#unsure);
       if (restores === this.cluster.history.restores) throw error;
       throw new MillstreamError(error.reason, `${RESTORED}: ${error.message}`, error);
     }
   }
 
-  async #attempt(records: PreparedRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+  async #attempt(batch: Delivery[], signal: AbortSignal): Promise<PublishedRecord[]> {
     const { cluster, topic, partition } = this;
-    if (!this.#unsure && this.#predatesRestore) this.#endEpoch();
+    if (!this.#unsure) {
+      if (this.placement.outdated) throw new TopicRecreated(topic);
+      if (this.#predatesRestore) this.#endEpoch();
+      if (!this.#sequence && batch.some((one) => one.hashedFromCache)) {
+        await this.#checkTopicId(signal);
+      }
+    }
     this.#identity ??= await this.identities.current(signal);
     const { producerId, producerEpoch } = this.#identity;
     const request = {
       topic,
       partition,
-      records: records.map((one) => one.message),
+      records: batch.map((one) => one.record.message),
       acks: Acks.ALL,
       producerId,
       producerEpoch,
@@ -66,7 +90,7 @@ export class Publisher {
         cluster.leader(topic, partition),
         signal,
         ({ broker }, options) => broker.publish(request, options),
-        records.reduce((sum, one) => sum + one.bytes, 0),
+        batch.reduce((sum, one) => sum + one.record.bytes, 0),
       );
       return response.records;
     } catch (caught) {
@@ -87,12 +111,34 @@ export class Publisher {
     }
   }
 
+  /**
+   * Publish names no topic id. A recreated topic, whose keys may belong in other partitions,
+   * rejects every sequence number except the first, so only the first batch needs this check.
+   */
+  async #checkTopicId(signal: AbortSignal): Promise<void> {
+    const { cluster, topic, partition } = this;
+    const position = { kind: { case: "earliest", value: true } } as const;
+    const queries = [{ topic, topicId: this.placement.topicId, partition, position }];
+    try {
+      const { answers } = await cluster.brokers.request(
+        cluster.leader(topic, partition),
+        signal,
+        ({ broker }, options) => broker.listOffsets({ queries }, options),
+      );
+      if (answers[0]?.error) throw resultError(answers[0]);
+    } catch (caught) {
+      // Publish reports a permanent failure, such as a denial, in its own words.
+      if (isTransient(asError(caught))) throw caught;
+    }
+  }
+
   async #recover(error: MillstreamError, signal: AbortSignal): Promise<void> {
-    if (error.reason === "UNKNOWN_TOPIC" || error.reason === "UNKNOWN_PARTITION") {
+    if (SIGNS_OF_RECREATION.has(error.reason)) {
       // That broker may lag. If the quorum says the same, waiting is of no use.
       const topic = await this.cluster.lookUp(this.topic, signal).catch((caught) => {
         if (asError(caught).reason === "UNKNOWN_TOPIC") throw caught;
       });
+      if (!this.#unsure && this.placement.outdated) return;
       if (topic) checkPartition(topic, this.partition);
     } else {
       this.cluster.refresh(this.topic);

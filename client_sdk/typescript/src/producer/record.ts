@@ -32,7 +32,7 @@ export interface ProducerRecord {
 export interface PreparedRecord {
   topic: string;
   partition: number | undefined;
-  key: Uint8Array | undefined;
+  key: Buffer | undefined;
   timestampMs: number;
   /** The combined size of the key, value and headers. */
   bytes: number;
@@ -61,7 +61,7 @@ function areHeaders(value: unknown): boolean {
   );
 }
 
-function copy(data: Bytes | undefined): Uint8Array | undefined {
+function copy(data: Bytes | undefined): Buffer | undefined {
   return data === null || data === undefined ? undefined : Buffer.from(data);
 }
 

@@ -10,17 +10,21 @@ import type { Identities } from "./identity.js";
 import type { ProducerSettings } from "./options.js";
 import { PartitionQueue } from "./partition_queue.js";
 import { Partitioner } from "./partitioner.js";
-import { Publisher } from "./publisher.js";
+import { type Placement, Publisher } from "./publisher.js";
 
 // After such a rest the number of partitions is too old to place a key by.
 const STALE_MS = 30_000;
 
-export class TopicRouter {
+export class TopicRouter implements Placement {
+  topicId: Uint8Array = new Uint8Array();
   readonly #queues = new Map<number, PartitionQueue>();
   readonly #partitioner: Partitioner;
   // The records that wait for a look-up, and whether they were flushed meanwhile.
   #waiting: Delivery[] = [];
   #hurried = false;
+  // The waiting records that a queue has returned. They come before the others.
+  readonly #returned = new WeakSet<Delivery>();
+  #routing = false;
   #askedAtMs = -Infinity;
 
   constructor(
@@ -29,39 +33,53 @@ export class TopicRouter {
     private readonly identities: Identities,
     private readonly name: string,
   ) {
-    this.#partitioner = new Partitioner(settings.batchSize);
+    this.#partitioner = new Partitioner(
+      settings.partitioner,
+      (one) => this.#queues.get(one)?.idle ?? true,
+    );
+  }
+
+  get outdated(): boolean {
+    const topic = this.cluster.known(this.name);
+    return topic !== undefined && Buffer.compare(topic.topicId, this.topicId) !== 0;
   }
 
   add(delivery: Delivery): void {
     const topic = this.cluster.known(this.name);
     const ageMs = delivery.createdMs - this.#askedAtMs;
     if (
-      this.#waiting.length ||
+      this.#routing ||
+      this.outdated ||
       ageMs > STALE_MS ||
       !topic?.partitions[delivery.record.partition ?? 0]
     ) {
-      if (this.#waiting.push(delivery) === 1) void this.#routeWaiting();
+      this.#waiting.push(delivery);
+      void this.#routeWaiting();
       return;
     }
     if (ageMs > REFRESH_MS) {
       this.#askedAtMs = delivery.createdMs;
       this.cluster.refresh(this.name);
     }
+    delivery.hashedFromCache = !!delivery.record.key && delivery.record.partition === undefined;
     this.#route(topic, delivery);
   }
 
   /** Ends the lingering of what is here now. */
   hurry(): void {
-    this.#hurried = this.#waiting.length > 0;
+    this.#hurried = this.#routing;
     for (const queue of this.#queues.values()) queue.hurry();
   }
 
   async #routeWaiting(): Promise<void> {
+    if (this.#routing) return;
+    this.#routing = true;
     const { deliveryTimeoutMs } = this.settings;
     for (let oldest = this.#waiting[0]; oldest; oldest = this.#waiting[0]) {
       try {
         const topic = await this.#lookUp(oldest.createdMs + deliveryTimeoutMs - performance.now());
         this.#askedAtMs = performance.now();
+        await this.#follow(topic);
         for (const one of this.#waiting.splice(0)) this.#route(topic, one);
       } catch (caught) {
         const error = withFate(caught, false);
@@ -72,8 +90,24 @@ export class TopicRouter {
         this.#waiting = this.#waiting.filter((one) => one.createdMs > untilMs);
       }
     }
+    this.#routing = false;
     if (this.#hurried) this.hurry();
   }
+
+  /** Takes back the records that were queued for an earlier topic, so that keys keep their order. */
+  async #follow({ topicId }: Topic): Promise<void> {
+    if (Buffer.compare(topicId, this.topicId) === 0) return;
+    await Promise.all(this.#queues.values().map((queue) => queue.drain()));
+    this.topicId = topicId;
+  }
+
+  readonly #takeBack = (deliveries: Delivery[]): void => {
+    const end = this.#waiting.findLastIndex((one) => this.#returned.has(one)) + 1;
+    this.#waiting.splice(end, 0, ...deliveries);
+    for (const one of deliveries) this.#returned.add(one);
+    this.#hurried = true;
+    void this.#routeWaiting();
+  };
 
   #lookUp(timeoutMs: number): Promise<Topic> {
     const { cluster, name } = this;
@@ -101,8 +135,8 @@ export class TopicRouter {
   #queue(partition: number): PartitionQueue {
     let queue = this.#queues.get(partition);
     if (!queue) {
-      const publisher = new Publisher(this.cluster, this.identities, this.name, partition);
-      queue = new PartitionQueue(this.settings, publisher, this.cluster.closed);
+      const publisher = new Publisher(this.cluster, this.identities, this.name, partition, this);
+      queue = new PartitionQueue(this.settings, publisher, this.cluster.closed, this.#takeBack);
       this.#queues.set(partition, queue);
     }
     return queue;
