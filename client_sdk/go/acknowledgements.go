@@ -1,7 +1,6 @@
 package millstream
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -93,7 +92,8 @@ func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
 	case err.Reason == "INVALID_PRODUCER_EPOCH":
 		p.identity.retired = true
 		p.fail(b, err)
-	case err.Reason == "RECORD_TOO_LARGE" && b.records.Count() > 1:
+	case (err.Reason == "RECORD_TOO_LARGE" || err.Reason == "INVALID_REQUEST") && b.records.Count() > 1:
+		// The broker does not name the record whose size or timestamp it rejects.
 		q.split(b, func(index int) bool { return index == b.records.Count()/2 })
 	case err.transient():
 		// A single refusal is normal while a topic or a leader is new.
@@ -101,6 +101,7 @@ func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
 			p.cluster.warnings.log("cannot send records, retrying", err, "partition", q.TopicPartition)
 		}
 		q.retry.failed(err)
+		p.cluster.checkRoute(q.leader.address, &q.retry)
 	default:
 		p.fail(b, err)
 	}
@@ -132,7 +133,7 @@ func (p *producer) fail(b *pendingBatch, err *Error) {
 	own := *err
 	own.Indeterminate = b.maybeStored
 	b.outcome.err = &own
-	p.failure = cmp.Or(p.failure, &own)
+	p.failures.add(b.outcome, b.records.Count())
 	if b.number.ID != 0 {
 		p.identity.epochDue = true
 	}

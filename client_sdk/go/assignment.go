@@ -3,6 +3,7 @@ package millstream
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -81,7 +82,7 @@ func (c *consumer) reconcile() {
 		switch last := c.visits[id.TopicPartition]; {
 		case c.member != nil:
 		case c.seen == nil:
-			c.startAt(p, c.cluster.start)
+			c.startAt(p, c.cluster.startRule())
 		case last.dropped.known && last.topicID == id.topicID && last.restores == c.restores:
 			c.move(p, last.dropped, nil) // the topic was not deleted, only forbidden
 		default:
@@ -130,12 +131,31 @@ func (c *consumer) announce(ctx context.Context) bool {
 	return true
 }
 
+// hookOf is the key that marks the context of a consumer's hooks.
+type hookOf struct{ consumer *consumer }
+
 func (c *consumer) run(ctx context.Context, hook Hook, partitions []TopicPartition) {
-	if hook != nil && len(partitions) > 0 {
-		c.mu.Unlock()
-		defer c.mu.Lock()
-		hook(ctx, c.client, partitions)
+	if hook == nil || len(partitions) == 0 {
+		return
 	}
+	var running atomic.Bool // the program may keep the context
+	running.Store(true)
+	c.inHook = true
+	c.mu.Unlock()
+	defer func() {
+		running.Store(false)
+		c.mu.Lock()
+		c.inHook = false
+	}()
+	hook(context.WithValue(ctx, hookOf{c}, &running), c.client, partitions)
+}
+
+// rejectHook returns an error for a call from a hook, which would wait for that hook to return.
+func (c *consumer) rejectHook(ctx context.Context, method string) error {
+	if running, ok := ctx.Value(hookOf{c}).(*atomic.Bool); ok && running.Load() {
+		return newError("INVALID_REQUEST", "a hook cannot call %s: cancel the context of Poll instead", method)
+	}
+	return nil
 }
 
 func (c *consumer) release(ctx context.Context, cursors []*cursor) {

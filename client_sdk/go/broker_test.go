@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,7 +25,7 @@ type (
 
 var testTopicID = []byte("0123456789abcdef")
 
-// The result of every look-up of an offset.
+// The result of every look-up of an offset, except that of the earliest one.
 const listedOffset = 7
 
 // scriptedBroker leads the topic "t" of two partitions, and hands its streams to the test.
@@ -41,11 +43,41 @@ type scriptedBroker struct {
 	watchBroken             atomic.Bool
 	// For recreateTopic.
 	changes chan *pb.WatchClusterResponse
+	// The host that it advertises.
+	host string
+	// The group has no committed offset.
+	newGroup atomic.Bool
+	// How many more look-ups fail with NOT_LEADER.
+	failingLookups atomic.Int32
+	// What its clients have logged.
+	log logLines
+}
+
+type logLines struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *logLines) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, string(line))
+	return len(line), nil
+}
+
+func (l *logLines) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(strings.Join(l.lines, ""), text)
 }
 
 func startBroker(t *testing.T, options ...grpc.ServerOption) *scriptedBroker {
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	return startBrokerAt(t, must(net.Listen("tcp", "127.0.0.1:0")), "127.0.0.1", options...)
+}
+
+func startBrokerAt(t *testing.T, listener net.Listener, host string, options ...grpc.ServerOption) *scriptedBroker {
 	b := &scriptedBroker{
+		host:        host,
 		address:     listener.Addr().(*net.TCPAddr),
 		produces:    make(chan produceCall, 100),
 		fetches:     make(chan fetchCall, 100),
@@ -64,8 +96,16 @@ func startBroker(t *testing.T, options ...grpc.ServerOption) *scriptedBroker {
 }
 
 func (b *scriptedBroker) client(t *testing.T, options ...Option) *Client {
-	c := must(New(t.Context(), []string{b.address.String()}, append(options, WithLogger(slog.New(slog.DiscardHandler)))...))
-	t.Cleanup(func() { c.Close(t.Context()) }) // the context has ended by then
+	c := must(New(t.Context(), []string{b.address.String()}, append([]Option{WithLogger(slog.New(slog.NewTextHandler(&b.log, nil)))}, options...)...))
+	return closeAfter(t, c)
+}
+
+func closeAfter(t *testing.T, c *Client) *Client {
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond) // the script is over
+		defer cancel()
+		c.Close(ctx)
+	})
 	return c
 }
 
@@ -88,7 +128,7 @@ func (b *scriptedBroker) WatchCluster(request *pb.WatchClusterRequest, call pb.M
 		Complete: true,
 		History:  []byte("h"),
 		Diverged: b.watchBroken.Load() && string(request.History) == "h",
-		Nodes:    []*pb.Node{{NodeId: id, Host: "127.0.0.1", Port: uint32(b.address.Port), Roles: []pb.NodeRole{pb.NodeRole_NODE_ROLE_BROKER}}},
+		Nodes:    []*pb.Node{{NodeId: id, Host: b.host, Port: uint32(b.address.Port), Roles: []pb.NodeRole{pb.NodeRole_NODE_ROLE_BROKER}}},
 		Topics:   []*pb.Topic{{Name: "t", TopicId: testTopicID, Partitions: []*pb.Partition{{LeaderId: &id}, {Partition: 1, LeaderId: &id}}}},
 	})
 	for err == nil {
@@ -127,11 +167,25 @@ func (b *scriptedBroker) AllocateProducerId(context.Context, *pb.AllocateProduce
 }
 
 func (b *scriptedBroker) FetchOffsets(context.Context, *pb.FetchOffsetsRequest) (*pb.FetchOffsetsResponse, error) {
+	if b.newGroup.Load() {
+		return new(pb.FetchOffsetsResponse), nil
+	}
 	return &pb.FetchOffsetsResponse{Offsets: []*pb.CommittedOffset{{TopicId: testTopicID}}}, nil
 }
 
-func (b *scriptedBroker) ListOffsets(context.Context, *pb.ListOffsetsRequest) (*pb.ListOffsetsResponse, error) {
-	return &pb.ListOffsetsResponse{Answers: []*pb.OffsetAnswer{{Offset: proto.Uint64(listedOffset)}}}, nil
+func (b *scriptedBroker) ListOffsets(_ context.Context, request *pb.ListOffsetsRequest) (*pb.ListOffsetsResponse, error) {
+	var response pb.ListOffsetsResponse
+	fails := b.failingLookups.Add(-1) >= 0
+	for _, query := range request.Queries {
+		answer := &pb.OffsetAnswer{Offset: proto.Uint64(listedOffset)}
+		if fails {
+			answer = &pb.OffsetAnswer{Error: pb.ErrorReason_ERROR_REASON_NOT_LEADER}
+		} else if query.Position.GetEarliest() {
+			answer.Offset = proto.Uint64(0)
+		}
+		response.Answers = append(response.Answers, answer)
+	}
+	return &response, nil
 }
 
 func must[T any](value T, err error) T {
@@ -162,6 +216,12 @@ func inBackground(action func() error) chan error {
 	done := make(chan error, 1)
 	go func() { done <- action() }()
 	return done
+}
+
+func cancelled(t *testing.T) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	return ctx
 }
 
 // briefly is for calls that would wait for ever.

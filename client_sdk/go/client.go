@@ -52,18 +52,37 @@ func New(ctx context.Context, addrs []string, options ...Option) (*Client, error
 	return c, nil
 }
 
-// Close delivers the buffered records, leaves the group and closes all connections. If ctx is done
-// first, the remaining records fail. Close reports failed records as [Client.Flush] does, and also
-// reports a failed automatic commit. Further calls do nothing.
+// Close delivers the buffered records, commits the processed records if automatic commits are on,
+// leaves the group and closes all connections. Further calls do nothing.
+//
+// Close reports failed records as [Client.Flush] does, and also reports a failed commit. It logs its
+// error too, because a deferred call discards the result.
+//
+// If ctx ends during the call, the remaining records fail. If ctx is already done, as after a signal,
+// Close ignores it and waits up to the request timeout.
 //
 // The records of the last Poll are not committed, because a deferred Close also runs when
 // processing them has failed. Call [Client.Commit] first if they were processed.
 func (c *Client) Close(ctx context.Context) (err error) {
+	if err := c.consumer.rejectHook(ctx, "Close"); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), c.cluster.requestTimeout)
+		defer cancel()
+	}
 	c.closing.Do(func() {
-		// Hooks may still send, and what was sent should be stored before its cause is committed.
+		// Deferred, so that a hook that panics loses no buffered records.
+		defer func() {
+			// Hooks may still send, and what was sent should be stored before its cause is committed.
+			err = errors.Join(c.producer.close(ctx), c.consumer.leave(ctx))
+			c.cluster.close()
+			if err != nil {
+				c.cluster.logger.Error("millstream: Close failed", "error", err)
+			}
+		}()
 		c.consumer.stopPolling(ctx)
-		err = errors.Join(c.producer.close(ctx), c.consumer.leave(ctx))
-		c.cluster.close()
 	})
 	return err
 }

@@ -52,5 +52,6 @@ func TestTroubleIsLoggedOnce(t *testing.T) {
 	for n := range 10 {
 		w.log("trouble", newError("UNAVAILABLE", "attempt %d", n))
 	}
+	w.close()
 	equal(t, strings.Count(out.String(), "\n"), 1)
 }

@@ -88,7 +88,7 @@ func (c *cluster) call(ctx context.Context, method string, request, response pro
 		return closedError()
 	}
 	c.avoid(address)
-	return callError(address, err)
+	return c.callFailed(address, err)
 }
 
 // findTopic brings a topic into the view. With create, it creates the topic where the cluster allows that.

@@ -9,8 +9,12 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
-// Commit commits the position of each partition, and waits for the result. The position follows the
-// last record that Poll has returned, or is the target of a later seek.
+// A coordinator rejects larger commits.
+const commitOffsetsMax = 25_000
+
+// Commit marks all records that Poll has returned as processed, commits the position of each
+// partition, and waits for the result. The position follows the last returned record, or is the
+// target of a later seek. In a [Hook], Commit marks nothing, and commits only the processed records.
 //
 // Commit fails if the partitions were lost since the last Poll. Their records are then redelivered
 // to this or another member. If ctx is done first, the commit may still succeed.
@@ -29,12 +33,63 @@ func (c *Client) Commit(ctx context.Context) error {
 	}
 	var offsets []offsetToCommit
 	for _, p := range m.between(assigned, revoking) {
-		if p.position.known {
+		if !m.inHook {
 			p.processed = p.position
-			offsets = append(offsets, offsetToCommit{p, p.position, p.seeks})
+		}
+		if p.processed.known {
+			offsets = append(offsets, p.request(p.processed))
 		}
 	}
 	return m.await(ctx, m.enqueue(offsets))
+}
+
+// CommitRecords commits records that Poll has returned, and waits for the result. A record stands
+// for all earlier records of its partition, so process each partition in order. Any goroutine may
+// call it. The client needs WithAutoCommit(0), because automatic commits include every record that
+// an earlier Poll has returned.
+//
+// CommitRecords never lowers an offset. It ignores a record whose partition was revoked, lost or
+// moved by a seek after Poll returned it. The partition's next owner receives that record again.
+func (c *Client) CommitRecords(ctx context.Context, records ...Record) error {
+	m := c.consumer.member
+	if m == nil || m.cluster.autoCommit > 0 {
+		return newError("INVALID_CONFIG", "CommitRecords needs a client that was created with WithGroup and WithAutoCommit(0)")
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
+		return closedError()
+	}
+	m.checkSession()
+	ends := map[*cursor]position{}
+	for _, r := range records {
+		switch p := r.origin.cursor; {
+		case p == nil:
+			return newError("INVALID_REQUEST", "CommitRecords needs records that Poll has returned")
+		case m.cursors[p.TopicPartition] != p || p.stage > revoking || p.restarts != r.origin.restarts:
+		case r.Offset >= ends[p].offset:
+			ends[p] = position{true, r.Offset + 1, int64(r.origin.leaderEpoch)}
+		}
+	}
+	var offsets []offsetToCommit
+	for p, end := range ends {
+		offsets = append(offsets, p.request(end))
+	}
+	return m.await(ctx, m.enqueue(offsets))
+}
+
+// request returns the offset to commit for a position, which is not below that of an earlier request.
+func (p *cursor) request(to position) offsetToCommit {
+	if to.offset >= p.requested.offset {
+		p.requested = to
+	}
+	return offsetToCommit{p, p.requested, p.seeks}
+}
+
+// uncommitted returns an upper bound for the returned records that the group would receive again.
+// Compaction and transactions leave offsets without a record.
+func (p *cursor) uncommitted() int64 {
+	return max(0, p.deliveredTo-max(p.deliveredFrom, p.committed.offset))
 }
 
 // commit waits in a queue of which only the first is sent, so an older offset never overtakes a newer one.
@@ -42,7 +97,9 @@ type commit struct {
 	// What is not stored yet.
 	offsets []offsetToCommit
 	// Partitions to give up afterward.
-	releases  []*cursor
+	releases []*cursor
+	// The offsets of commitStarts, which are committed again after a failure.
+	starts    []offsetToCommit
 	automatic bool
 	deadline  time.Time
 	// Zero unless an answer is awaited.
@@ -94,6 +151,20 @@ func (m *member) commitLast(ctx context.Context, cursors []*cursor) *commit {
 	return m.commitAutomatically(cursors)
 }
 
+// commitStarts commits the positions for which fetching waits.
+func (m *member) commitStarts(clock *alarm) {
+	var offsets []offsetToCommit
+	for _, p := range m.cursors {
+		if p.awaitsCommit && p.position.known && p.stage <= reading && clock.due(p.retry.at) {
+			offsets = append(offsets, offsetToCommit{p, p.position, p.seeks})
+		}
+	}
+	if offsets != nil {
+		c := m.enqueue(offsets)
+		c.automatic, c.starts = true, slices.Clone(offsets)
+	}
+}
+
 func (m *member) await(ctx context.Context, c *commit) error {
 	m.mu.Unlock()
 	err := awaitClosed(ctx, c.done)
@@ -106,6 +177,9 @@ func (m *member) await(ctx context.Context, c *commit) error {
 }
 
 func (m *member) stepCommits(clock *alarm) {
+	if !slices.ContainsFunc(m.commits, func(c *commit) bool { return c.starts != nil }) {
+		m.commitStarts(clock)
+	}
 	if m.cluster.autoCommit > 0 && clock.due(m.autoCommitAt) {
 		if len(m.commits) == 0 {
 			m.commitAutomatically(m.between(reading, revoking))
@@ -143,9 +217,12 @@ func (m *member) stepCommits(clock *alarm) {
 	}
 }
 
+// portion returns the offsets of the next request.
+func (c *commit) portion() []offsetToCommit { return c.offsets[:min(len(c.offsets), commitOffsetsMax)] }
+
 func (m *member) sendCommit(c *commit) {
 	request := &pb.SessionCommit{MemberId: m.id, MemberEpoch: m.epoch}
-	for _, o := range c.offsets {
+	for _, o := range c.portion() {
 		request.Offsets = append(request.Offsets, &pb.OffsetCommit{
 			Topic:       o.cursor.Topic,
 			TopicId:     []byte(o.cursor.topicID),
@@ -163,15 +240,15 @@ func (m *member) commitAnswered(correlationID uint64, results []*pb.OffsetCommit
 		return
 	}
 	c := m.commits[0]
-	if len(results) != len(c.offsets) {
+	if len(results) != len(c.portion()) {
 		m.finishCommit(newError("INTERNAL", "the coordinator's response omits a partition"))
 		return
 	}
 	var again []offsetToCommit
-	for i, o := range c.offsets {
+	for i, o := range c.portion() {
 		switch err := resultError(results[i]); {
 		case err == nil:
-			o.cursor.committed, o.cursor.committedSeeks = o.position, o.seeks
+			o.cursor.committed, o.cursor.committedSeeks, o.cursor.awaitsCommit = o.position, o.seeks, false
 		case err.Retriable && err.Reason != "UNKNOWN_TOPIC": // a deleted topic does not come back
 			again = append(again, o)
 			c.retry.failed(err)
@@ -183,7 +260,7 @@ func (m *member) commitAnswered(correlationID uint64, results []*pb.OffsetCommit
 			c.err = cmp.Or(c.err, err)
 		}
 	}
-	c.offsets, c.correlationID = again, 0
+	c.offsets, c.correlationID = append(again, c.offsets[len(results):]...), 0
 }
 
 // finishCommit ends the first commit. The error is for its offsets that are not stored yet.
@@ -197,6 +274,19 @@ func (m *member) finishCommit(err *Error) {
 	}
 	if c.err != nil && c.automatic {
 		m.cluster.warnings.log("an automatic commit failed", c.err, "group", m.cluster.group)
+	}
+	for _, o := range c.starts {
+		if c.err != nil && o.cursor.awaitsCommit && o.cursor.stage != gone {
+			if c.err.isDenial() {
+				m.report(c.err)
+				o.cursor.retry.denied(c.err)
+			} else {
+				o.cursor.retry.failed(c.err)
+			}
+		}
+	}
+	if c.starts != nil {
+		m.wake.ring() // other starts may have waited for this commit
 	}
 	if c.releases != nil {
 		m.drop(c.releases...)

@@ -1,7 +1,10 @@
 package millstream
 
 import (
+	"cmp"
 	"context"
+	"net"
+	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -27,14 +30,22 @@ type connections struct {
 	goroutines sync.WaitGroup
 
 	mu        sync.Mutex
-	byAddress map[string]*grpc.ClientConn
+	byAddress map[string]*connection
+	// They outlive their connections.
+	dialers map[string]*dialer
+}
+
+type connection struct {
+	*grpc.ClientConn
+	created time.Time
 }
 
 func newConnections(s *settings) *connections {
 	c := &connections{
 		settings:  s,
 		warnings:  warnings{logger: s.logger, logged: map[[2]string]time.Time{}},
-		byAddress: map[string]*grpc.ClientConn{},
+		byAddress: map[string]*connection{},
+		dialers:   map[string]*dialer{},
 	}
 	c.life, c.end = context.WithCancel(context.Background())
 	return c
@@ -47,7 +58,7 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 		return nil, err
 	}
 	if conn := c.byAddress[address]; conn != nil {
-		return conn, nil
+		return conn.ClientConn, nil
 	}
 	if err := c.checkPrivate(address); err != nil {
 		return nil, err
@@ -56,8 +67,12 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 	if len(c.logins) > 0 {
 		options = c.logins[0].interceptors(c, address)
 	}
+	d := cmp.Or(c.dialers[address], new(dialer))
+	c.dialers[address] = d
 	// With passthrough every dial resolves the name, so a broker that moved is found at once.
-	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
+	target := url.URL{Scheme: "passthrough", Path: "/" + address} // escapes the zone of an IPv6 address
+	conn, err := grpc.NewClient(target.String(), append(options,
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.dial(ctx, c.resolver, address) }),
 		grpc.WithTransportCredentials(c.credentials),
 		grpc.WithNoProxy(),
 		grpc.WithDisableRetry(),
@@ -74,7 +89,7 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.ForceCodecV2(wireCodec{})),
 	)...)
 	if err == nil {
-		c.byAddress[address] = conn
+		c.byAddress[address] = &connection{conn, time.Now()}
 	}
 	return conn, err
 }
@@ -82,12 +97,18 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 func (c *connections) disconnectExcept(kept []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for address, conn := range c.byAddress {
+	for address := range c.byAddress {
 		if !slices.Contains(kept, address) {
-			delete(c.byAddress, address)
-			c.goroutines.Go(func() { conn.Close() }) // it may wait for a peer that does not read
+			c.disconnect(address)
 		}
 	}
+}
+
+// disconnect needs the lock.
+func (c *connections) disconnect(address string) {
+	conn := c.byAddress[address]
+	delete(c.byAddress, address)
+	c.goroutines.Go(func() { conn.Close() }) // it may wait for a peer that does not read
 }
 
 func (c *connections) close() {
@@ -97,4 +118,5 @@ func (c *connections) close() {
 	}
 	c.disconnectExcept(nil)
 	c.goroutines.Wait()
+	c.warnings.close()
 }

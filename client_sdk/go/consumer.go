@@ -3,6 +3,7 @@ package millstream
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +38,8 @@ type consumer struct {
 	lookingUp bool
 	// Poll waits for records.
 	waiting bool
+	// A hook is running.
+	inHook bool
 	// Partitions that OnLost has to be told of.
 	lost []TopicPartition
 	// Nil without a group.
@@ -69,6 +72,15 @@ type cursor struct {
 	stage stage
 	// After the records that Poll returned, that the program is done with, and that the group knows of.
 	position, processed, committed position
+	// The offsets from the first record that Poll returned to after the last one.
+	deliveredFrom, deliveredTo int64
+	// Counts the moves after which the records that Poll returned no longer describe the progress.
+	restarts uint32
+	// The furthest position that the program has asked to commit since then.
+	requested position
+	// The position is the log end offset at the group's first start. Nothing is fetched until it is
+	// committed, because a later start would look up a later offset and skip the records between.
+	awaitsCommit bool
 	// How to find a position that is not known. Nil: ask the group.
 	query *pb.Position
 	// The query is the target of a seek.
@@ -106,7 +118,7 @@ func newConsumer(client *Client) *consumer {
 	return c
 }
 
-// start waits for the first look-up of offsets, so that without a group Latest means the time of New.
+// start waits for the starting offsets, so that without a group Latest means the time of New.
 func (c *consumer) start(ctx context.Context) *Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,12 +127,17 @@ func (c *consumer) start(ctx context.Context) *Error {
 		return nil
 	}
 	c.step(c.cluster.view.Load(), &alarm{now: time.Now()})
-	for c.lookingUp {
+	c.cluster.drive(&c.mu, c.wake, c.step)
+	// A leader that is not ready yet, as in a new topic, is asked again.
+	retries := func(p *cursor) bool {
+		return p.query.GetLatest() && p.failure == nil && p.retry.last != nil && p.retry.last.transient() &&
+			c.seen.leader(p.partitionID).address != ""
+	}
+	for c.lookingUp || slices.ContainsFunc(c.between(assigned, assigned), retries) {
 		if err := c.news.wait(ctx, &c.mu); err != nil {
 			return timeoutError("no broker returned the starting offsets in time", nil, err)
 		}
 	}
-	c.cluster.drive(&c.mu, c.wake, c.step)
 	return nil
 }
 

@@ -45,6 +45,8 @@ type Error struct {
 
 	retryAfter time.Duration
 	cause      error
+	// The server lacks a method that every broker has.
+	wrongNode bool
 }
 
 // Error returns the message and the reason.
@@ -95,7 +97,6 @@ var retriableReasons = strings.Fields(`UNKNOWN_TOPIC UNKNOWN_PARTITION NOT_LEADE
 var reasonsByCode = map[codes.Code]string{
 	codes.DeadlineExceeded:  "TIMED_OUT",
 	codes.InvalidArgument:   "INVALID_REQUEST",
-	codes.Unimplemented:     "UNSUPPORTED",
 	codes.PermissionDenied:  "PERMISSION_DENIED",
 	codes.Unauthenticated:   "UNAUTHENTICATED",
 	codes.ResourceExhausted: "REQUEST_TOO_LARGE",
@@ -175,6 +176,9 @@ func statusError(address string, err error) *Error {
 		}
 	}
 	e := newError(cmp.Or(reasonsByCode[s.Code()], "UNAVAILABLE"), "%s: %s", address, s.Message())
+	if e.wrongNode = s.Code() == codes.Unimplemented; e.wrongNode {
+		e.Message += "; this server is not a Millstream broker"
+	}
 	// A broker with TLS just hangs up on a client that it does not accept.
 	if strings.Contains(e.Message, "server preface") {
 		e.Message += "; if the broker uses TLS, check WithTLS and the client's certificate"

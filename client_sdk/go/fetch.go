@@ -32,7 +32,7 @@ func (c *consumer) fetch(v *view, clock *alarm) {
 		if p.source != nil && p.leader != to {
 			c.detach(p)
 		}
-		if p.source != nil || p.stage > reading || !p.position.known || p.failure != nil || !clock.due(p.retry.at) {
+		if p.source != nil || p.stage > reading || !p.position.known || p.awaitsCommit || p.failure != nil || !clock.due(p.retry.at) {
 			continue
 		}
 		c.token++
@@ -115,20 +115,28 @@ func (c *consumer) finishPush(p *cursor) {
 	c.giveBack(p.source, done)
 	switch err := resultError(&done.head); {
 	case err == nil:
-	case err.Reason == "OFFSET_OUT_OF_RANGE" && c.cluster.start != Nowhere:
-		start := c.cluster.start
-		if p.position.offset < int64(done.head.LogStartOffset) {
-			start = Earliest // skip no more than what was deleted
-		}
-		c.cluster.logger.Warn("millstream: the offset is out of range, so the position is reset and records may be skipped",
-			"partition", p.TopicPartition, "offset", p.position.offset, "at", start)
-		c.startAt(p, start)
+	case err.Reason == "OFFSET_OUT_OF_RANGE" && c.cluster.startRule() != Nowhere:
+		c.resetPosition(p, int64(done.head.LogStartOffset))
 	default:
 		if end := done.head.TruncatedOffset; end != nil {
 			err.Message += fmt.Sprintf(" (the log diverges at offset %d)", *end)
 		}
 		err.describeDenial("READ", p.Topic)
 		c.readFailed(p, err)
+		c.cluster.checkRoute(p.leader.address, &p.retry)
+	}
+}
+
+// resetPosition moves a position that is outside the log.
+func (c *consumer) resetPosition(p *cursor, logStart int64) {
+	if offset := p.position.offset; offset < logStart {
+		c.cluster.logger.Warn(fmt.Sprintf("millstream: the offsets %d to %d of %v were deleted before they were read, so the client continues at offset %d",
+			offset, logStart-1, p.TopicPartition, logStart))
+		c.move(p, position{true, logStart, -1}, nil)
+	} else {
+		c.cluster.logger.Warn("millstream: the offset is out of range, so the position is reset and records may be skipped",
+			"partition", p.TopicPartition, "offset", offset, "at", c.cluster.startRule())
+		c.startAt(p, c.cluster.startRule())
 	}
 }
 

@@ -132,6 +132,7 @@ func TestFaultyCallbackIsReportedWithoutSecretsAndCalledAgain(t *testing.T) {
 				c := newConnections(s)
 				for range 10 {
 					err := failsWith(t, errorOf(c.logins[0].get(t.Context(), c)), "UNAUTHENTICATED")
+					synctest.Wait()
 					equal(t, strings.Contains(fmt.Sprintf("%+v %s", err, &logged), "secret"), false)
 				}
 				equal(t, strings.Count(logged.String(), "callback failed"), 1)

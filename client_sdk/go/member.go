@@ -3,6 +3,7 @@ package millstream
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -30,6 +31,8 @@ type member struct {
 	overdueCommit *commit
 	// Why the records of the last Poll cannot be committed.
 	loss *Error
+	// Close has made its last commit.
+	closed bool
 	// The denials of the topics that are left out of the subscription, and when to try those again.
 	excluded  map[string]*Error
 	includeAt time.Time
@@ -244,8 +247,16 @@ func (c *consumer) leave(ctx context.Context) error {
 		return nil
 	}
 	err := m.await(ctx, m.commitLast(ctx, c.between(reading, revoking)))
+	var uncommitted int64
+	for _, p := range c.cursors {
+		uncommitted += p.uncommitted()
+	}
+	if uncommitted > 0 {
+		c.cluster.logger.Warn(fmt.Sprintf("millstream: the client closed with up to %d delivered records that are not committed, "+
+			"so the group will receive them again: call Commit() before Close if they were processed", uncommitted), "group", c.cluster.group)
+	}
 	c.drop(c.between(assigned, releasing)...)
-	m.away = true
+	m.away, m.closed = true, true
 	m.lose(closedError())
 	c.wake.ring()
 	// Leaving only spares the others the wait for the session's end, so it may fail.

@@ -25,26 +25,47 @@ type script struct {
 }
 
 func startMember(t *testing.T, options ...Option) *script {
-	b := startBroker(t)
-	s := &script{broker: b}
-	s.Client = b.client(t, append(options, WithTopics("t"), WithGroup("g"), WithMaxPollRecords(2),
-		WithAutoCommit(time.Hour), WithSessionTimeout(time.Hour))...)
-	s.acceptJoin()
+	s := join(t, startBroker(t), options...)
 	s.assign(1, 0)
-	s.fetch = <-b.fetches
-	must(s.fetch.Recv()) // settings and credit
-	s.token = must(s.fetch.Recv()).Positions[0].Token
+	s.acceptFetch()
+	s.pushRecords()
+	equal(t, len(must(s.Poll(t.Context()))), 2)
+	return s
+}
+
+// join returns a member that has no partitions yet.
+func join(t *testing.T, b *scriptedBroker, options ...Option) *script {
+	s := &script{broker: b}
+	s.Client = b.client(t, append([]Option{WithTopics("t"), WithGroup("g"), WithMaxPollRecords(2),
+		WithAutoCommit(time.Hour), WithSessionTimeout(time.Hour)}, options...)...)
+	s.acceptJoin()
+	return s
+}
+
+// acceptFetch returns the offset of the next position that the client asks for.
+func (s *script) acceptFetch() (offset uint64) {
+	if s.fetch == nil {
+		s.fetch = <-s.broker.fetches
+	}
+	for {
+		if positions := must(s.fetch.Recv()).Positions; positions != nil {
+			s.token = positions[0].Token
+			return positions[0].Offset
+		}
+	}
+}
+
+// pushRecords pushes the offsets 0 to 2.
+func (s *script) pushRecords() {
 	var records batch.Builder
 	for range 3 {
 		records.Add(nil, []byte("v"), nil, 0)
 	}
 	data := bytes.Join(records.Encode(batch.Producer{}, batch.None), nil)
 	var stored pb.RecordBatch
-	equal(t, proto.Unmarshal(data, &stored), nil)
+	must(0, proto.Unmarshal(data, &stored))
 	*stored.HeaderCrc = crc32.Checksum(data[5:42], crc32.MakeTable(crc32.Castagnoli))
 	s.push(&stored)
-	equal(t, len(must(s.Poll(t.Context()))), 2)
-	return s
 }
 
 func (s *script) push(batches ...*pb.RecordBatch) {
@@ -76,6 +97,18 @@ func (s *script) answer(request *pb.SessionRequest, reason pb.ErrorReason) {
 	s.session.Send(&pb.SessionResponse{CorrelationId: request.CorrelationId, Kind: &pb.SessionResponse_CommitResult{
 		CommitResult: &pb.SessionCommitResult{Results: []*pb.OffsetCommitResult{{Error: reason}}},
 	}})
+}
+
+// close checks that Close commits these offsets, and then leaves the group.
+func (s *script) close(t *testing.T, ctx context.Context, commits ...uint64) {
+	t.Helper()
+	closed := inBackground(func() error { return s.Close(ctx) })
+	for _, offset := range commits {
+		equal(t, s.answerCommit(0), offset)
+	}
+	equal(t, must(s.session.Recv()).GetLeave().GetMemberId(), "m")
+	s.session.Send(&pb.SessionResponse{Kind: &pb.SessionResponse_Left{}})
+	equal(t, <-closed, nil)
 }
 
 // change stands in for the passing of time.
@@ -180,11 +213,9 @@ func TestSeekInTheRevokeHookIsCommitted(t *testing.T) {
 func TestCloseDoesNotCommitTheLastPoll(t *testing.T) {
 	s := startMember(t)
 	equal(t, must(s.Poll(t.Context()))[0].Offset, 2)
-	closed := inBackground(func() error { return s.Close(t.Context()) })
-	equal(t, s.answerCommit(0), 2)
-	equal(t, must(s.session.Recv()).GetLeave().MemberId, "m")
-	s.session.Send(&pb.SessionResponse{Kind: &pb.SessionResponse_Left{}})
-	equal(t, <-closed, nil)
+	s.close(t, t.Context(), 2)
+	equal(t, s.broker.log.count("Commit()"), 1)
+	equal(t, s.broker.log.count("up to 1 delivered"), 1)
 	failsWith(t, errorOf(s.Poll(t.Context())), "CLIENT_CLOSED")
 }
 

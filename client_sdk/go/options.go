@@ -22,8 +22,8 @@ const (
 	Nowhere  Start = "none"     // Poll fails until Seek is called, also if the position is outside the log
 )
 
-// Hook is a rebalance callback. It runs inside Poll or Close, and may call any other method of the
-// client.
+// Hook is a rebalance callback. It runs inside Poll or Close, and may call any method of the client
+// except these two. In a hook, [Client.Commit] commits only the processed records.
 type Hook func(ctx context.Context, client *Client, partitions []TopicPartition)
 
 // WithClientID sets the client id, which appears in group descriptions. The default is
@@ -70,8 +70,12 @@ func WithTopics(names ...string) Option {
 	return func(s *settings) { s.topics = append(s.topics, names...) }
 }
 
-// WithStart sets where to begin reading without a committed offset. The default is [Latest].
-// Partitions that are created later are read from their first record.
+// WithStart sets where to begin reading without a committed offset. The default is [Earliest] in a
+// group, and [Latest] without one. In a group, Latest applies only to the first start: the client
+// commits that position before it returns records, even if automatic commits are off.
+//
+// Partitions that are created later are read from their first record. If the records at a position
+// were deleted, the client logs a warning and continues at the log start offset, except with [Nowhere].
 func WithStart(start Start) Option { return func(s *settings) { s.start = start } }
 
 // WithFetchBytes limits the bytes that are prefetched from one broker. The default is 16 MiB.
@@ -103,7 +107,7 @@ func WithMaxPollInterval(d time.Duration) Option { return func(s *settings) { s.
 func OnAssigned(hook Hook) Option { return func(s *settings) { s.onAssigned = hook } }
 
 // OnRevoke sets a hook that runs before partitions are revoked, while this member still owns them.
-// Use it to finish processing and commit.
+// Use it to finish processing and commit. Close runs it too.
 func OnRevoke(hook Hook) Option { return func(s *settings) { s.onRevoke = hook } }
 
 // OnLost sets a hook that runs after partitions were lost because the session expired. Other

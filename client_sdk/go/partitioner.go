@@ -7,6 +7,10 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
+// Records without a key move to the next partition after this many bytes, as in Kafka's clients.
+// A burst would otherwise fit into one batch, and so reach only one consumer.
+const stickyBytesMax = 16 << 10
+
 // topicQueues spreads the records of a topic over its partitions.
 type topicQueues struct {
 	view  *view
@@ -14,8 +18,8 @@ type topicQueues struct {
 	// The queues outlive a topic that is recreated, which keeps the records in order. There may
 	// therefore be more queues than partitions.
 	queues []*queue
-	// Where records without a key go until its batch is sealed.
-	sticky int
+	// Where records without a key go until its batch is sealed, and how much has gone there.
+	sticky, stickyBytes int
 	// The topic is missing from the view, and a look-up is in progress.
 	searching bool
 }
@@ -43,27 +47,35 @@ func (p *producer) queuesOf(name string) *topicQueues {
 	return t
 }
 
-func (t *topicQueues) choose(partition int, key []byte) (*queue, error) {
+// choose returns the queue for a record, and whether its key decided.
+func (t *topicQueues) choose(partition int, key []byte, size int) (_ *queue, byKey bool, _ error) {
 	count := len(t.topic.Partitions)
 	switch {
 	case partition >= count:
-		return nil, newError("UNKNOWN_PARTITION", "the topic %q has the partitions 0 to %d, not %d", t.topic.Name, count-1, partition)
+		return nil, false, newError("UNKNOWN_PARTITION", "the topic %q has the partitions 0 to %d, not %d", t.topic.Name, count-1, partition)
 	case partition != anyPartition:
-		return t.queues[partition], nil
+		return t.queues[partition], false, nil
 	case len(key) == 0:
-		if t.queues[t.sticky].open() == nil {
-			for range count {
-				t.sticky = (t.sticky + 1) % count
-				if t.view.leader(partitionID{t.queues[t.sticky].TopicPartition, string(t.topic.TopicId)}).address != "" {
-					break
-				}
-			}
-		}
-		return t.queues[t.sticky], nil
+		return t.stickyQueue(size), false, nil
 	}
 	switch t.topic.KeyPartitioner {
 	case pb.KeyPartitioner_KEY_PARTITIONER_UNSPECIFIED, pb.KeyPartitioner_KEY_PARTITIONER_CRC32:
-		return t.queues[crc32.ChecksumIEEE(key)%uint32(count)], nil
+		return t.queues[crc32.ChecksumIEEE(key)%uint32(count)], true, nil
 	}
-	return nil, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: upgrade it, or use SendTo", t.topic.Name)
+	return nil, false, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: upgrade it, or use SendTo", t.topic.Name)
+}
+
+// stickyQueue returns the queue for a record without a key. It prefers partitions that have a leader.
+func (t *topicQueues) stickyQueue(size int) *queue {
+	if t.queues[t.sticky].open() == nil || t.stickyBytes >= stickyBytesMax {
+		t.stickyBytes = 0
+		for range t.topic.Partitions {
+			t.sticky = (t.sticky + 1) % len(t.topic.Partitions)
+			if t.view.leader(partitionID{t.queues[t.sticky].TopicPartition, string(t.topic.TopicId)}).address != "" {
+				break
+			}
+		}
+	}
+	t.stickyBytes += size
+	return t.queues[t.sticky]
 }

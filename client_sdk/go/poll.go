@@ -14,8 +14,11 @@ import (
 // records or an error. When ctx is done, it returns the context's error, and no records are lost.
 //
 // Calling Poll marks the records of earlier calls as processed and lets rebalances proceed, so call
-// it from one goroutine only. Records remain valid, but share memory with the other records of
-// their batch. Copy any data that you keep for a long time.
+// it from one goroutine only. A call whose ctx is already done marks nothing. If other goroutines
+// process the records, use [Client.CommitRecords].
+//
+// Records remain valid, but share memory with the other records of their batch. Copy any data that
+// you keep for a long time.
 //
 // Temporary errors are retried and logged. If a partition cannot be read any further, Poll fails
 // with [Error.Partition] set until [Client.Seek] changes the position.
@@ -26,6 +29,9 @@ import (
 func (c *Client) Poll(ctx context.Context) ([]Record, error) { return c.consumer.poll(ctx) }
 
 func (c *consumer) poll(ctx context.Context) ([]Record, error) {
+	if err := cmp.Or(c.rejectHook(ctx, "Poll"), ctx.Err()); err != nil {
+		return nil, err
+	}
 	if !c.takeTurn(ctx) {
 		return nil, ctx.Err()
 	}
@@ -63,13 +69,7 @@ func (c *consumer) poll(ctx context.Context) ([]Record, error) {
 	return nil, c.failure
 }
 
-// takeTurn takes a free turn even if ctx has ended, since that Poll too marks records as done.
 func (c *consumer) takeTurn(ctx context.Context) bool {
-	select {
-	case c.turn <- struct{}{}:
-		return true
-	default:
-	}
 	select {
 	case c.turn <- struct{}{}:
 		return true
@@ -151,7 +151,14 @@ func (p *cursor) read(records []Record, limit int) []Record {
 			Timestamp: time.UnixMilli(r.Time(i)),
 			Partition: p.Partition,
 			Offset:    r.Offset(i),
+			origin:    origin{p, p.restarts, r.LeaderEpoch},
 		})
+	}
+	if from < to {
+		if p.deliveredTo == 0 || r.Offset(from) < p.deliveredFrom {
+			p.deliveredFrom = r.Offset(from)
+		}
+		p.deliveredTo = r.Offset(to-1) + 1
 	}
 	next := r.End
 	if to < r.Count() {

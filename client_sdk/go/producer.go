@@ -3,6 +3,7 @@ package millstream
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -30,8 +31,12 @@ func (c *Client) SendTo(ctx context.Context, partition int, record Record) (Rece
 	return c.producer.send(ctx, partition, &record)
 }
 
-// Flush waits until all records sent so far are acknowledged or have failed. It returns an error if
-// any record failed since the last Flush, so a program does not have to check receipts.
+// Flush waits until all records sent so far are acknowledged or have failed. It returns the first
+// failure that no [Receipt.Wait] and no earlier Flush has returned, with the number of such records.
+// A program therefore does not have to check receipts. Goroutines that share a client should, because
+// Flush cannot know whose record failed.
+//
+// If ctx is done, Flush returns its error. Delivery continues, and the next Flush reports the failures.
 func (c *Client) Flush(ctx context.Context) error { return c.producer.flush(ctx) }
 
 type producer struct {
@@ -51,18 +56,19 @@ type producer struct {
 	// Calls of Send that wait for room.
 	blocked int
 	room    condition
-	// The first failure since the last Flush.
-	failure *Error
-	closed  bool
+	// Each Flush replaces it.
+	failures *failures
+	closed   bool
 }
 
 func newProducer(c *cluster) *producer {
 	p := &producer{
-		cluster: c,
-		wake:    newBell(),
-		topics:  map[string]*topicQueues{},
-		active:  map[*queue]struct{}{},
-		routes:  map[string]*route{},
+		cluster:  c,
+		wake:     newBell(),
+		topics:   map[string]*topicQueues{},
+		active:   map[*queue]struct{}{},
+		routes:   map[string]*route{},
+		failures: new(failures),
 	}
 	c.drive(&p.mu, p.wake, p.step)
 	return p
@@ -89,7 +95,7 @@ func (p *producer) send(ctx context.Context, partition int, r *Record) (Receipt,
 	if err != nil {
 		return Receipt{}, err
 	}
-	q, err := topic.choose(partition, r.Key)
+	q, byKey, err := topic.choose(partition, r.Key, size)
 	if err != nil {
 		return Receipt{}, err
 	}
@@ -99,7 +105,7 @@ func (p *producer) send(ctx context.Context, partition int, r *Record) (Receipt,
 		p.active[q] = struct{}{}
 		p.wake.ring()
 	}
-	if b.keysMappedBy == nil && partition == anyPartition && len(r.Key) > 0 {
+	if b.keysMappedBy == nil && byKey {
 		b.keysMappedBy = topic.view
 	}
 	b.records.Add(r.Key, r.Value, r.Headers, timeMs)
@@ -141,9 +147,22 @@ func (p *producer) admit(ctx context.Context, name string, size int) (*topicQueu
 }
 
 func (p *producer) flush(ctx context.Context) error {
+	failed := p.drain(ctx)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.report(failed)
+}
+
+// drain ends the linger of all batches, and waits for their outcomes or for ctx. It returns where
+// failures were noted meanwhile: a concurrent Flush may take them, but the caller must not report
+// success either.
+func (p *producer) drain(ctx context.Context) []*failures {
 	var outcomes []*outcome
 	p.mu.Lock()
-	failure := p.failure
+	failed := []*failures{p.failures}
 	for q := range p.active {
 		for _, b := range q.batches {
 			b.sealed = true
@@ -152,17 +171,22 @@ func (p *producer) flush(ctx context.Context) error {
 	}
 	p.mu.Unlock()
 	p.wake.ring()
-	for i := 0; i < len(outcomes); i++ {
-		if err := awaitClosed(ctx, outcomes[i].done); err != nil {
-			return err
+	for i := 0; i < len(outcomes) && awaitClosed(ctx, outcomes[i].done) == nil; i++ {
+		if f := outcomes[i].failures; f != nil && !slices.Contains(failed, f) {
+			failed = append(failed, f)
 		}
-		failure = cmp.Or(failure, outcomes[i].err)
 		outcomes = append(outcomes, outcomes[i].parts...)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	failure, p.failure = cmp.Or(failure, p.failure), nil
-	return failure.orNil()
+	return failed
+}
+
+// report returns the first unreported failure, and clears all failures so far.
+func (p *producer) report(earlier []*failures) (err error) {
+	for _, f := range append(earlier, p.failures) {
+		err = cmp.Or(err, f.summary().orNil())
+	}
+	p.failures = new(failures)
+	return err
 }
 
 func (p *producer) close(ctx context.Context) error {
@@ -170,7 +194,7 @@ func (p *producer) close(ctx context.Context) error {
 	p.closed = true
 	p.room.broadcast()
 	p.mu.Unlock()
-	err := p.flush(ctx)
+	failed := p.drain(ctx)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -180,5 +204,5 @@ func (p *producer) close(ctx context.Context) error {
 		p.disconnect(r, dropped)
 	}
 	p.failAll(dropped)
-	return cmp.Or(p.failure.orNil(), err)
+	return p.report(failed)
 }

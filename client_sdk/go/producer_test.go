@@ -74,21 +74,23 @@ func TestBatchThatMayBeStoredNeverGetsAnotherEpoch(t *testing.T) {
 	equal(t, failsWith(t, errorOf(receipt.Wait(t.Context())), "UNKNOWN_PRODUCER").Indeterminate, true)
 }
 
-func TestRecordThatIsTooLargeFailsAlone(t *testing.T) {
-	b := startBroker(t)
-	c := b.client(t, WithLinger(time.Minute))
-	large, second, third := sendOne(t, c, 0), sendOne(t, c, 0), sendOne(t, c, 0)
-	flushed := inBackground(func() error { return c.Flush(t.Context()) })
-	call := <-b.produces
-	expectBatch(t, call, 1, 0, 0)("RECORD_TOO_LARGE")
-	expectBatch(t, call, 1, 0, 0)("RECORD_TOO_LARGE")
-	expectBatch(t, call, 1, 0, 1)("OUT_OF_ORDER_SEQUENCE")
-	expectBatch(t, call, 1, 1, 0)("")
-	failsWith(t, <-flushed, "RECORD_TOO_LARGE")
-	failsWith(t, errorOf(large.Wait(t.Context())), "RECORD_TOO_LARGE")
-	equal(t, must(second.Wait(t.Context())).Offset, 0)
-	equal(t, must(third.Wait(t.Context())).Offset, 1)
-	equal(t, c.Flush(t.Context()), nil)
+func TestRecordWithABadSizeOrTimestampFailsAlone(t *testing.T) {
+	for _, reason := range []string{"RECORD_TOO_LARGE", "INVALID_REQUEST"} {
+		b := startBroker(t)
+		c := b.client(t, WithLinger(time.Minute))
+		bad, second, third := sendOne(t, c, 0), sendOne(t, c, 0), sendOne(t, c, 0)
+		flushed := inBackground(func() error { return c.Flush(t.Context()) })
+		call := <-b.produces
+		expectBatch(t, call, 1, 0, 0)(reason)
+		expectBatch(t, call, 1, 0, 0)(reason)
+		expectBatch(t, call, 1, 0, 1)("OUT_OF_ORDER_SEQUENCE")
+		expectBatch(t, call, 1, 1, 0)("")
+		failsWith(t, <-flushed, reason)
+		failsWith(t, errorOf(bad.Wait(t.Context())), reason)
+		equal(t, must(second.Wait(t.Context())).Offset, 0)
+		equal(t, must(third.Wait(t.Context())).Offset, 1)
+		equal(t, c.Flush(t.Context()), nil)
+	}
 }
 
 func TestRejectedBatchPrecedesLaterRecordsInARecreatedTopic(t *testing.T) {
@@ -162,6 +164,7 @@ func TestSendWaitsForRoomAndCloseFailsTheRest(t *testing.T) {
 func TestDeliveryTimesOut(t *testing.T) {
 	c := startBroker(t).client(t, WithDeliveryTimeout(100*time.Millisecond))
 	failsWith(t, errorOf(sendOne(t, c, 0).Wait(t.Context())), "TIMED_OUT")
+	sendOne(t, c, 0)
 	failsWith(t, c.Flush(t.Context()), "TIMED_OUT")
 }
 

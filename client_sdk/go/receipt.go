@@ -20,7 +20,8 @@ type Delivery struct {
 }
 
 // Wait returns when all in-sync replicas have the record, or when it has failed. If ctx is done
-// first, delivery continues, and Wait may be called again.
+// first, delivery continues, and Wait may be called again. Flush and Close do not repeat a failure
+// that Wait has returned.
 func (r Receipt) Wait(ctx context.Context) (Delivery, error) {
 	o := r.outcome
 	if o == nil {
@@ -34,6 +35,7 @@ func (r Receipt) Wait(ctx context.Context) (Delivery, error) {
 		n := sort.SearchInts(o.starts, r.index+1) - 1
 		return Receipt{o.parts[n], r.index - o.starts[n]}.Wait(ctx)
 	case o.err != nil:
+		o.failures.reported(o, r.index)
 		return Delivery{}, o.err
 	case o.baseOffset < 0:
 		return Delivery{o.partition, -1}, nil
@@ -50,6 +52,11 @@ type outcome struct {
 	// Set if the batch was split, with the index of each part's first record.
 	parts  []*outcome
 	starts []int
+
+	// Set with err. Its lock guards the fields below.
+	failures            *failures
+	records, unreported int
+	reported            []bool
 }
 
 func newOutcome(partition int) *outcome {

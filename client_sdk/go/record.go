@@ -21,6 +21,14 @@ type Record struct {
 	// Partition and Offset are set by Poll and ignored by Send.
 	Partition int
 	Offset    int64
+
+	origin origin
+}
+
+// origin tells CommitRecords under which assignment Poll returned a record.
+type origin struct {
+	cursor                *cursor
+	restarts, leaderEpoch uint32
 }
 
 // Header has a Name (string), which may repeat within a record, and a Value ([]byte), which may be nil.

@@ -48,9 +48,10 @@ func (c *consumer) followRestore(v *view) {
 // the end would skip the records that were written since.
 func (c *consumer) startWithoutOffset(p *cursor) {
 	last, visited := c.visits[p.TopicPartition]
-	switch start := c.cluster.start; {
+	switch start := c.cluster.startRule(); {
 	case !visited || last.restores == c.restores || start == Earliest:
 		c.startAt(p, start)
+		p.awaitsCommit = c.member != nil && start == Latest
 	case last.topicID != p.topicID && start == Latest:
 		c.startAt(p, Earliest)
 	default:

@@ -52,7 +52,7 @@ func (c *consumer) seek(partition TopicPartition, to position, query *pb.Positio
 		return newError("INVALID_REQUEST", "%v is not assigned to this client", partition)
 	}
 	p.seeks++
-	p.seeking = true
+	p.seeking, p.awaitsCommit = true, false
 	c.move(p, to, query)
 	return nil
 }
@@ -78,7 +78,8 @@ func (c *consumer) move(p *cursor, to position, query *pb.Position) {
 	}
 	// Records that are to be read again are not done. Only a seek skips those that are in progress.
 	if p.seeking || !to.known || to.offset < p.processed.offset {
-		p.processed = to
+		p.processed, p.requested = to, position{}
+		p.restarts++
 	}
 	if p.seeking && to.known {
 		p.seeking = false

@@ -30,6 +30,8 @@ type settings struct {
 	logger         *slog.Logger
 	credentials    credentials.TransportCredentials
 	requestTimeout time.Duration
+	// Nil for the system's resolver.
+	resolver *net.Resolver
 
 	// More than one login is an error.
 	logins               []*login
@@ -60,13 +62,23 @@ func defaults() *settings {
 		batchBytes:      1_000_000, // just fits into what brokers read and push at a time
 		recordBytes:     1 << 20,
 		bufferBytes:     32 << 20,
-		start:           Latest,
 		fetchBytes:      16 << 20,
 		pollRecords:     500,
 		autoCommit:      5 * time.Second,
 		sessionTimeout:  10 * time.Second,
 		pollInterval:    5 * time.Minute,
 	}
+}
+
+// startRule returns where to begin reading without a committed offset.
+func (s *settings) startRule() Start {
+	switch {
+	case s.start != "":
+		return s.start
+	case s.group != "":
+		return Earliest
+	}
+	return Latest
 }
 
 func (s *settings) check(addrs []string) *Error {
@@ -87,7 +99,7 @@ func (s *settings) check(addrs []string) *Error {
 		{s.batchBytes > 0 && s.batchBytes <= batchBytesMax, fmt.Sprint("WithBatchBytes needs 1 to ", batchBytesMax)},
 		{s.recordBytes > 0 && s.recordBytes <= recordBytesMax, fmt.Sprint("WithMaxRecordBytes needs 1 to ", recordBytesMax)},
 		{s.bufferBytes > 0, "WithBufferBytes needs at least 1"},
-		{s.start == Earliest || s.start == Latest || s.start == Nowhere, "WithStart needs Earliest, Latest or Nowhere"},
+		{s.start == "" || s.start == Earliest || s.start == Latest || s.start == Nowhere, "WithStart needs Earliest, Latest or Nowhere"},
 		{s.fetchBytes >= 1024, "WithFetchBytes needs at least 1024"},
 		{s.pollRecords > 0, "WithMaxPollRecords needs at least 1"},
 		{s.group == "" || len(s.topics) > 0, "WithGroup needs WithTopics too"},

@@ -59,7 +59,7 @@ func openStream[Response any](
 	}
 	c.goroutines.Go(func() {
 		defer cancel()
-		err := callError(address, read())
+		err := c.callFailed(address, read())
 		unlessClosed(func() { ended(err) })
 		owner.ring()
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -28,14 +29,19 @@ func (c *cluster) keepWatching() {
 		request := &pb.WatchClusterRequest{Topics: c.watched, AcceptOutOfTouch: failures >= len(c.brokers()), History: c.view.Load().history}
 		c.mu.Unlock()
 		address, before := c.anyBroker(), c.view.Load()
-		err := callError(address, c.watch(ctx, address, request))
-		if c.view.Load() != before {
+		err := c.callFailed(address, c.watch(ctx, address, request))
+		responded := c.view.Load() != before
+		if responded {
 			failures, attempts = 0, retry{}
 		}
 		if ctx.Err() == nil {
 			c.watchError.Store(err)
 			c.markStale(err)
 			c.avoid(address)
+			// A bootstrap name may stand for several brokers, of which another one works.
+			if !responded && err.Reason != "THROTTLED" && !err.isDenial() && !slices.Contains(slices.Collect(maps.Values(before.addresses)), address) {
+				c.reconnect(address)
+			}
 			if failures++; failures >= len(c.brokers()) {
 				c.bootstrapAside.Store(false)
 				c.warnings.log("no broker is reachable, retrying", err)

@@ -1,4 +1,4 @@
-// Consume prints a topic as a member of a group until Ctrl-C. The next run goes on from there.
+// Consume prints a topic as a member of a group until Ctrl-C. The next run continues from there.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"syscall"
 
 	millstream "millstream.dev/sdk/go"
 )
@@ -18,7 +19,7 @@ func main() {
 	topic := flag.String("topic", "lines", "topic to read")
 	group := flag.String("group", "printers", "group to join")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := consume(ctx, *broker, *topic, *group); err != nil {
 		log.Fatal(err)
@@ -26,26 +27,22 @@ func main() {
 }
 
 func consume(ctx context.Context, broker, topic, group string) error {
-	client, err := millstream.New(ctx, []string{broker},
-		millstream.WithTopics(topic),
-		millstream.WithGroup(group),
-		millstream.WithStart(millstream.Earliest),
-		millstream.OnRevoke(func(_ context.Context, _ *millstream.Client, partitions []millstream.TopicPartition) {
-			log.Println("giving up", partitions)
-		}))
+	client, err := millstream.New(ctx, []string{broker}, millstream.WithTopics(topic), millstream.WithGroup(group))
 	if err != nil {
 		return err
 	}
-	for err == nil {
-		var records []millstream.Record
-		records, err = client.Poll(ctx)
+	defer client.Close(ctx)
+	for {
+		records, err := client.Poll(ctx)
+		if errors.Is(err, context.Canceled) {
+			return client.Commit(context.WithoutCancel(ctx)) // the last records are processed too
+		} else if err != nil {
+			return err
+		}
 		for _, record := range records {
-			fmt.Printf("%d@%d %s\n", record.Partition, record.Offset, record.Value)
+			if _, err := fmt.Printf("%s\n", record.Value); err != nil {
+				return err // the next run receives these records again
+			}
 		}
 	}
-	if errors.Is(err, context.Canceled) {
-		err = nil
-	}
-	// The last commit needs a context that has not ended.
-	return errors.Join(err, client.Close(context.Background()))
 }

@@ -31,6 +31,6 @@ func produce(ctx context.Context, broker, topic string) error {
 		// Send copies the line, so the scanner may use its buffer again.
 		_, err = client.Send(ctx, millstream.Record{Topic: topic, Value: lines.Bytes()})
 	}
-	// Close waits for the acknowledgements, and says if a record failed.
+	// Close waits for the acknowledgements, and returns an error if a record failed.
 	return errors.Join(err, lines.Err(), client.Close(ctx))
 }

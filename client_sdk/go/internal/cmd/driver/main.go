@@ -18,16 +18,16 @@ import (
 type object = map[string]any
 
 type command struct {
-	Op, Topic      string
-	Config         map[string]string
-	Topics         []string
-	Records        []record
-	Partition      int
-	Offset         int64
-	Count          int
-	Cancel         bool
-	TimeoutMs      int  `json:"timeout_ms"`
-	CommitOnRevoke bool `json:"commit_on_revoke"`
+	Op, Topic         string
+	Config            map[string]string
+	Topics            []string
+	Records           []record
+	Partition         int
+	Offset            int64
+	Count             int
+	Cancel, Unchecked bool
+	TimeoutMs         int  `json:"timeout_ms"`
+	CommitOnRevoke    bool `json:"commit_on_revoke"`
 }
 
 type record struct {
@@ -52,6 +52,7 @@ type sent struct {
 type driver struct {
 	producer, consumer *millstream.Client
 	sent               []sent
+	log                warnings
 	// Set by begin_read.
 	endRead func(cancel bool) (object, error)
 }
@@ -88,9 +89,9 @@ func failure(err error) object {
 func (d *driver) run(ctx context.Context, c command) (_ object, err error) {
 	switch c.Op {
 	case "producer":
-		d.producer, err = connect(ctx, c.Config)
+		d.producer, err = connect(ctx, c.Config, d.log.option())
 	case "consumer":
-		options := []millstream.Option{millstream.WithTopics(c.Topics...)}
+		options := []millstream.Option{millstream.WithTopics(c.Topics...), d.log.option()}
 		if c.CommitOnRevoke {
 			options = append(options, millstream.OnRevoke(commit))
 		}
@@ -98,10 +99,18 @@ func (d *driver) run(ctx context.Context, c command) (_ object, err error) {
 	case "send":
 		for _, r := range c.Records {
 			receipt, err := d.send(ctx, r)
-			d.sent = append(d.sent, sent{receipt, err})
+			if !c.Unchecked {
+				d.sent = append(d.sent, sent{receipt, err})
+			}
 		}
 	case "flush":
-		return d.flush(ctx), nil
+		return d.flush(ctx)
+	case "log":
+		return object{"lines": d.log.take()}, nil
+	case "cancelled_poll":
+		if _, err := d.consumer.Poll(cancelled(ctx)); !errors.Is(err, context.Canceled) {
+			log.Fatalf("a cancelled Poll returned %v", err)
+		}
 	case "poll":
 		ctx, cancel := context.WithTimeout(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
 		defer cancel()
@@ -120,6 +129,7 @@ func (d *driver) run(ctx context.Context, c command) (_ object, err error) {
 				err = errors.Join(err, client.Close(ctx))
 			}
 		}
+		d.sent = nil
 	default:
 		err = fmt.Errorf("there is no op %q", c.Op)
 	}
@@ -140,8 +150,8 @@ func (d *driver) send(ctx context.Context, r record) (millstream.Receipt, error)
 	return d.producer.Send(ctx, out)
 }
 
-func (d *driver) flush(ctx context.Context) object {
-	_ = d.producer.Flush(ctx) // the receipts have the failures
+func (d *driver) flush(ctx context.Context) (object, error) {
+	_ = d.producer.Flush(cancelled(ctx)) // only ends the linger
 	results := []object{}
 	for _, s := range d.sent {
 		delivery, err := s.receipt.Wait(ctx)
@@ -154,7 +164,13 @@ func (d *driver) flush(ctx context.Context) object {
 		results = append(results, result)
 	}
 	d.sent = nil
-	return object{"results": results}
+	return object{"results": results}, d.producer.Flush(ctx)
+}
+
+func cancelled(ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx
 }
 
 func commit(ctx context.Context, client *millstream.Client, _ []millstream.TopicPartition) {
