@@ -8,7 +8,6 @@ import signal
 import pytest
 from hypothesis import HealthCheck, settings
 
-from millstream._producer.unseen import unseen_failures
 from millstream_server.local_cluster import process
 from millstream_server.runtime.system.memory import collect_garbage_rarely
 from tests.forked_nodes.launcher import Launcher
@@ -67,13 +66,6 @@ def _forked_nodes():
         patch.setattr(process, "spawn", fork_or_spawn)
         yield
     launcher.close()
-
-
-@pytest.fixture(scope="session", autouse=True)
-def _unseen_failures():
-    """Some tests leave failed sends unchecked. Their summary would be printed at the exit."""
-    yield
-    unseen_failures.report_remaining()
 
 
 def _restore_loggers():

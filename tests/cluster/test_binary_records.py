@@ -116,7 +116,8 @@ def run(client, *arguments, **options):
 def test_only_the_receipt_of_the_rejected_record_fails(client, topic, is_idempotent):
     with Producer(enable_idempotence=is_idempotent, linger_ms=10_000, **client) as producer:
         receipts = producer.send_many(topic, [b"first", AVRO, b"last"])
-        assert producer.flush().failed == 1
+        with pytest.raises(RejectedRecordError, match="1 record failed"):
+            producer.flush()
     assert [(index, type(error)) for index, error in receipts.errors()] == [
         (1, RejectedRecordError)
     ]

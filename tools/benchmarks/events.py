@@ -76,7 +76,7 @@ def _load(address: str, count: int) -> dict[str, Decimal]:
         for order in map(_order, range(count)):
             producer.send(topic, order)
             totals[order.country] += order.total
-        assert not producer.flush().failed
+        producer.flush()
     return totals
 
 

@@ -68,7 +68,7 @@ def _produce(node: EmbeddedNode, name: str, orders: list[Order]) -> float:
         start_s = time.process_time()
         for order in islice(orders, 1, None):
             producer.send(topic, order)
-        assert not producer.flush().failed
+        producer.flush()
         return time.process_time() - start_s
 
 
@@ -150,7 +150,7 @@ def _compare_frames(node: EmbeddedNode, report: Report, count: int, repeat: int)
     with Producer(bootstrap_servers=node.address) as producer:
         for number in range(count):
             producer.send(topic, _order(number))
-        assert not producer.flush().failed
+        producer.flush()
     readers = {"millstream": _read_frame, "confluent-kafka": _confluent_read_frame}
     read_table(topic, offsets=range(1), bootstrap_servers=node.address)  # Imports its libraries.
     for number in range(repeat):

@@ -126,11 +126,11 @@ def test_only_the_rejected_record_of_a_split_batch_fails_and_remains_unchecked(t
     with traced.producer(linger_ms=60_000) as producer:
         producer.send_many(topic, ["a"])
         producer.send(topic, "a")
-        receipt = producer.send(topic, "a" * 3_000)
+        producer.send(topic, "a" * 3_000)
+        with pytest.raises(RecordTooLargeError, match="1 record failed"):
+            producer.flush()
     spans = sorted(traced.spans(), key=lambda span: span.start_time)
     assert errors(spans) == [None, None, "RecordTooLargeError"]
-    assert not receipt.batch.seen  # The SDK logs such a failure.
-    assert receipt.exception()
 
 
 def test_internal_and_suppressed_sends_have_no_spans_or_headers(traced, tmp_path):

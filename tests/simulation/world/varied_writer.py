@@ -18,7 +18,6 @@ class VariedWriter(Writer):
     def _producer(self, **settings: Any) -> AsyncProducer:
         # The records with a callback that were sent since the last flush.
         self._with_callbacks: list[Send] = []
-        self._failures_reported = self._failures_flushed = 0
         # With little memory, sends often wait.
         return super()._producer(buffer_memory=16_384, batch_size=4_096, **settings)
 
@@ -75,7 +74,6 @@ class VariedWriter(Writer):
             elif error is None:
                 self._succeeded(send, metadata)
             else:
-                self._failures_reported += 1
                 self._failed(send, error)
 
         await producer.partitions_for(self.topic)
@@ -107,12 +105,8 @@ class VariedWriter(Writer):
 
     async def _flush(self, producer: AsyncProducer, *_: object) -> None:
         with suppress(TimedOutError):
-            flushed = await producer.flush(self.process.random.choice((None, 0.01)))
+            await producer.flush(self.process.random.choice((None, 0.01)))
             self._check_reported("flush")
-            self._failures_flushed += flushed.failed
-            if self._failures_flushed < self._failures_reported:
-                text = f"flush counts {self._failures_flushed} of {self._failures_reported}"
-                self.history.note_anomaly("failure-not-counted", text)
 
     async def _purge(self, producer: AsyncProducer, *_: object) -> None:
         random = self.process.random
@@ -125,9 +119,14 @@ class VariedWriter(Writer):
 
     async def _close(self, producer: AsyncProducer) -> None:
         """Close from two tasks at once."""
-        first = self.process.spawn(producer.close())
+
+        async def close() -> None:
+            with suppress(MillstreamError):  # Nothing reads the receipts of a cancelled call.
+                await producer.close()
+
+        first = self.process.spawn(close())
         await asyncio.sleep(0)
-        await producer.close()
+        await close()
         self._check_reported("close")
         await first
 

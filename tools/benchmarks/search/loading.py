@@ -13,12 +13,10 @@ Records = Iterable[tuple[int, bytes]]
 
 
 def send(address: str, topic: str, records: Records, **settings: Any) -> None:
-    """Send the records with the SDK. Raises RuntimeError if any fails."""
+    """Send the records with the SDK. Raises MillstreamError if any fails."""
     with Producer(bootstrap_servers=address, **{"linger_ms": 100, **settings}) as producer:
         for timestamp_ms, value in records:
             producer.send(topic, value, timestamp_ms=timestamp_ms)
-        if failed := producer.flush().failed:
-            raise RuntimeError(f"{failed} records for {topic} failed")
 
 
 def send_as_kafka(address: str, topic: str, records: Records) -> None:

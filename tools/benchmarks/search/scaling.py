@@ -78,5 +78,3 @@ def _deal_out(address: str, topic: str, partitions: int, records: list[tuple[int
         for partition in range(partitions):
             for timestamp_ms, value in records[partition::partitions]:
                 producer.send(topic, value, timestamp_ms=timestamp_ms, partition=partition)
-        if failed := producer.flush().failed:
-            raise RuntimeError(f"{failed} records for {topic} failed")

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable
-from contextlib import AsyncExitStack, aclosing
+from contextlib import AsyncExitStack, aclosing, suppress
 
 from millstream._admin.dead_letter_reading import DeadLetterReader
 from millstream._admin.dead_letter_selection import Portion
@@ -99,11 +99,11 @@ async def _first_failure(
             receipts.append(await producer.send(topic, record.value, record.key, headers))
             if not index:
                 await producer.flush()
-                await receipts[0]
         except MillstreamError as error:
             failure = index, error.message
             break
-    await producer.flush()
+    with suppress(MillstreamError):  # The receipts show which letters have failed.
+        await producer.flush()
     errors = [receipt.exception() for receipt in receipts]
     for index, refusal in enumerate(errors):
         if refusal is not None:

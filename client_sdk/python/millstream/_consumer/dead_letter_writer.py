@@ -2,12 +2,14 @@
 
 import asyncio
 from collections import defaultdict
+from contextlib import suppress
 
 from millstream._client.async_client import AsyncClient, OpenChannel
 from millstream._client.config import RECORD_BYTES_MAX, common_settings
 from millstream._client.dead_letter_topics import is_prepared, prepare_dead_letter_topic
 from millstream._client.untraced import untraced
 from millstream._consumer.processor import DeadLetter
+from millstream._errors import MillstreamError
 from millstream._producer.async_producer import AsyncProducer
 
 # The part of a gRPC message that a producer reserves for the request around a record.
@@ -71,4 +73,5 @@ class DeadLetterWriter:
         """Disconnect, without waiting for unacknowledged dead letters."""
         producer, self._producer = self._producer, None
         if producer is not None:
-            await producer.close(0)
+            with suppress(MillstreamError):  # The offsets of their originals are not committed.
+                await producer.close(0)

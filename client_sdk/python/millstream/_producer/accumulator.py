@@ -151,7 +151,6 @@ class Accumulator:
         if self.ended and (draft := batch.draft) is not None and draft.withdraw():
             assert self._refusal is not None
             batch.close()
-            batch.seen = True
             batch.complete(self._refusal())
             raise self._refusal()
 

@@ -4,6 +4,7 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from types import TracebackType
 from typing import Any, Self, Unpack
 
@@ -20,13 +21,19 @@ from millstream._client.transaction_input import OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
 from millstream._client.value_types import V
 from millstream._errors import (
+    BufferFullError,
     InvalidTransactionStateError,
     MillstreamError,
     UnknownPartitionError,
     UnknownTopicError,
 )
 from millstream._fetch.records import ConsumerRecord
-from millstream._producer.at_exit import give_up_the_last, give_up_the_transaction, watch_exit
+from millstream._producer.at_exit import (
+    give_up_the_last,
+    give_up_the_transaction,
+    report_the_last,
+    watch_exit,
+)
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
@@ -36,8 +43,9 @@ from millstream._producer.inputs import Inputs
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_async
 from millstream._producer.processing import ProcessState, StopSignal
-from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
+from millstream._producer.receipt import AsyncReceipt, AsyncReceipts
 from millstream._producer.record_input import check_details, check_many, reusable
+from millstream._producer.send_order import SendOrder
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
 from millstream._producer.typed_sends import TypedColumn, TypedSends, without_schema_headers
 from millstream._typed.topic import Topic, TopicFor, topic_name
@@ -73,9 +81,11 @@ class AsyncProducer(UnsupportedProducerNames):
         self._accumulator = self._core.accumulator
         self._dispatcher = ProducerDispatcher(self._core, client, self._done)
         self._transactions = Transactions(self._core, client, self._dispatcher)
+        self._sends = self._transactions.sends
         self._inputs = Inputs(self._core)
         self._typed = TypedSends(self._core, client, self._dispatcher)
         self._delays = Delays(client, self._config.max_block_ms)
+        self._order = SendOrder()
         self._accumulator.on_ready = self._schedule
         self._accumulator.on_full = self._on_full
         # The thread and event loop that started the producer. ``send`` only checks that this loop
@@ -115,13 +125,20 @@ class AsyncProducer(UnsupportedProducerNames):
         Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
         default is no time limit. An open transaction is aborted. It is safe to call this more than
         once, and every call waits for the records.
+
+        Then raises like ``flush``. If an exception is already being handled, as in a ``finally``
+        clause, the failure is logged and added to that exception as a note instead.
         """
+        await self._close(timeout, self._core.unreported.leaving_exception())
+
+    async def _close(self, timeout: float | None, leaving: BaseException | None) -> None:
         if self._client.left_behind:
             self._dispatcher.leave()
         else:
             if self._transactions.in_progress:
                 self._inputs.rewind()
             await self._transactions.close(timeout)
+        await self._check_failures(leaving)
 
     def on_exit(self) -> None:
         """Report unsent records if the program exits without closing the producer."""
@@ -130,6 +147,7 @@ class AsyncProducer(UnsupportedProducerNames):
             give_up_the_transaction()
         elif left and not self._dispatcher.closed:
             give_up_the_last(left)
+        report_the_last(self._core.unreported.take())
 
     async def __aenter__(self) -> Self:
         """Connect to the cluster."""
@@ -143,7 +161,7 @@ class AsyncProducer(UnsupportedProducerNames):
         traceback: TracebackType | None,
     ) -> None:
         """Close the producer. After Ctrl-C or cancellation, this waits for one second at most."""
-        await self.close(exit_timeout(error))
+        await self._close(exit_timeout(error), error)
 
     # ---- sending
 
@@ -161,7 +179,7 @@ class AsyncProducer(UnsupportedProducerNames):
 
         This waits only for the topic's metadata on first use, and while ``buffer.memory`` is
         exhausted. Values and keys are bytes, strings (sent as UTF-8) or None. Headers are a mapping
-        or a sequence of pairs.
+        or a sequence of pairs. Concurrent sends to a topic keep the order in which they started.
 
         For a ``Topic``, the value is an instance of its class. The first send registers the schema,
         and may raise IncompatibleSchemaError. A value that does not fit raises InvalidRequestError.
@@ -171,22 +189,28 @@ class AsyncProducer(UnsupportedProducerNames):
 
         Raises RecordTooLargeError, UnknownTopicError, UnknownPartitionError or ClientClosedError,
         and BufferFullError or TimedOutError after max.block.ms. In all these cases the record is
-        not sent.
+        not sent, and an open transaction can no longer be committed.
         """
-        if delay is not None:
-            headers = await self._delayed(topic_name(topic), headers, delay)
-        if headers is not None:
-            headers = reusable(headers)
-        # CPython calls a function in a local variable faster than one in an instance attribute.
-        loop_runs, append = self._loop_runs, self._core.append
-        if not loop_runs():
-            self._check()
+        sends = self._sends.current
         try:
-            place = append(topic, value, key, headers, partition, timestamp_ms)
-        except UnknownPartitionError:
+            if headers is not None:
+                headers = reusable(headers)
+            # CPython calls a function in a local variable faster than one in an instance attribute.
+            loop_runs, append = self._loop_runs, self._core.append
+            if not loop_runs():
+                self._check()
             place = None
-        if place is None:
-            place = await self._append_later(topic, value, key, headers, partition, timestamp_ms)
+            if delay is None and not self._order.lines:
+                try:
+                    place = append(topic, value, key, headers, partition, timestamp_ms)
+                except UnknownPartitionError:
+                    place = None
+            if place is None:
+                record = topic, value, key, headers, partition, timestamp_ms
+                place = await self._append_later(*record, delay)
+        except BaseException as error:
+            sends.fail(error)
+            raise
         receipt = AsyncReceipt(place)
         if self._yield_to_loop:
             self._yield_to_loop = False
@@ -209,20 +233,32 @@ class AsyncProducer(UnsupportedProducerNames):
         that the producer has not used yet. Call ``partitions_for`` first to load the topic's
         metadata, and to register the schema of a ``Topic``.
 
+        In a transaction, use ``send``, because every error makes the commit fail.
+
         ``on_delivery(error, metadata)`` is called on the event loop when the record is acknowledged
         or fails. Records are only sent while the event loop runs, so yield to it regularly.
         """
-        if not self._loop_runs():
-            self._check()
-        place = self._core.append(topic, value, key, headers, partition, timestamp_ms, on_delivery)
-        if place is not None:
-            return AsyncReceipt(place)
+        sends = self._sends.current
+        try:
+            if not self._loop_runs():
+                self._check()
+            if self._order.lines and self._order.has_line(topic_name(topic)):
+                raise BufferFullError("earlier sends to this topic are still waiting")
+            record = topic, value, key, headers, partition, timestamp_ms, on_delivery
+            return AsyncReceipt(self._core.append(*record) or self._append_now(*record))
+        except BaseException as error:
+            sends.fail(error)
+            raise
+
+    def _append_now(
+        self, topic: str | TopicFor[Any], value: Any, key: Any, headers: HeadersInput, *rest: Any
+    ) -> BatchSlot:
+        """Append a typed record, or one whose topic has no queues yet, without waiting."""
         name, typed = topic_name(topic), self._typed
         if isinstance(topic, Topic):
-            record = typed.encode(topic, value, key, headers := reusable(headers))
-            place = typed.append(topic, *record, partition, timestamp_ms, on_delivery)
-            if place is not None:
-                return AsyncReceipt(place)
+            value, key, headers = typed.encode(topic, value, key, headers)
+            if place := typed.append(topic, value, key, headers, *rest):
+                return place
         self._check()
         if typed.must_register(topic):
             self._client.cluster.topic(name)
@@ -230,10 +266,11 @@ class AsyncProducer(UnsupportedProducerNames):
             raise UnknownTopicError(
                 f"the schema of {topic} is not registered yet; await partitions_for(topic) first"
             )
-        if name in self._accumulator.topics:
-            raise self._core.buffer_full()
-        self._accumulator.add_topic(self._client.cluster.topic(name))
-        return self.send_nowait(topic, value, key, headers, partition, timestamp_ms, on_delivery)
+        if name not in self._accumulator.topics:
+            self._accumulator.add_topic(self._client.cluster.topic(name))
+            if place := typed.append(topic, value, key, headers, *rest):
+                return place
+        raise self._core.buffer_full()
 
     async def send_and_wait(
         self,
@@ -271,6 +308,24 @@ class AsyncProducer(UnsupportedProducerNames):
         Raises the same errors as ``send``. The first records may already be buffered by then, and
         ``flush`` waits for them.
         """
+        sends = self._sends.current
+        try:
+            receipts = await self._send_many(topic, values, keys, partition, headers, timestamps_ms)
+        except BaseException as error:
+            sends.fail(error)
+            raise
+        await asyncio.sleep(0)  # The event loop sends the full batches.
+        return receipts
+
+    async def _send_many(
+        self,
+        topic: str | TopicFor[Any],
+        values: Sequence[Any],
+        keys: Sequence[Any] | None,
+        partition: int | None,
+        headers: Sequence[HeadersInput] | None,
+        timestamps_ms: Sequence[Time] | None,
+    ) -> AsyncReceipts:
         name, typed = topic_name(topic), None
         if isinstance(topic, Topic):
             column, keys = self._typed.encode_many(topic, values, keys)
@@ -283,31 +338,31 @@ class AsyncProducer(UnsupportedProducerNames):
         done = 0
         deadline_ms = self._client.now_ms() + self._config.max_block_ms
         transaction = self._core.transaction_number
-        while done < len(column):
-            self._check()
-            await self._find_partition(name, partition)
-            if typed is not None:
-                while (prefixed := typed.values()) is None:
-                    await self._typed.prepare(typed.topic, deadline_ms)
-                column = prefixed
-            self._core.check_same_transaction(transaction)
-            readiness = self._accumulator.readiness
-            taken = self._accumulator.intake.append_many(
-                name,
-                column,
-                keys,
-                partition,
-                done,
-                lambda *run: receipts.runs.append(run),
-                details,
-            )
-            done += taken
-            if taken:
-                self._core.note_output()
-                deadline_ms = self._client.now_ms() + self._config.max_block_ms
-                await asyncio.sleep(0)
-            if done < len(column):
-                await self._dispatcher.make_ready(name, deadline_ms, readiness)
+        async with self._order.turn(name):
+            while done < len(column):
+                self._check()
+                await self._find_partition(name, partition)
+                if typed is not None:
+                    while (prefixed := typed.values()) is None:
+                        await self._typed.prepare(typed.topic, deadline_ms)
+                    column = prefixed
+                self._core.check_same_transaction(transaction)
+                readiness = self._accumulator.readiness
+                taken = self._accumulator.intake.append_many(
+                    name,
+                    column,
+                    keys,
+                    partition,
+                    done,
+                    lambda *run: receipts.runs.append(run),
+                    details,
+                )
+                done += taken
+                if taken:
+                    self._core.note_output()
+                    deadline_ms = self._client.now_ms() + self._config.max_block_ms
+                if done < len(column):
+                    await self._dispatcher.make_ready(name, deadline_ms, readiness)
         receipts.count = done
         return receipts
 
@@ -326,18 +381,28 @@ class AsyncProducer(UnsupportedProducerNames):
             await self._dispatcher.add_topic(topic, self._config.max_block_ms)
         return [p.partition for p in queues.info.partitions]
 
-    async def flush(self, timeout: float | None = None) -> Flushed:
+    async def flush(self, timeout: float | None = None) -> None:
         """Send all buffered records immediately, and wait until each is acknowledged or fails.
 
-        The result's ``failed`` attribute counts the records that failed since the previous flush.
-        Their receipts hold the errors. Raises TimedOutError after ``timeout`` seconds.
+        Raises the first delivery error that no receipt, callback or earlier flush has reported. Its
+        message has the number of such records. They may be those of other tasks, so a handler
+        that shares the producer should wait for its own receipts.
+
+        Raises TimedOutError after ``timeout`` seconds.
         """
+        if self._core.sender.fatal is not None:
+            await self._check_failures()
         self._check()
         await self._dispatcher.flush(timeout)
-        return self._core.flushed()
+        await self._check_failures()
+
+    async def _check_failures(self, leaving: BaseException | None = None) -> None:
+        if self._core.unreported:
+            await asyncio.sleep(0)  # Done callbacks and new tasks may be about to read receipts.
+            self._core.unreported.check(leaving)
 
     def purge(self, *, in_queue: bool = True, in_flight: bool = True) -> None:
-        """Drop unacknowledged records. Their receipts fail with PurgedError.
+        """Drop unacknowledged records. They fail with PurgedError, which ``flush`` does not raise.
 
         Records that were in flight may still be appended, and their errors have ``indeterminate``
         set.
@@ -504,37 +569,46 @@ class AsyncProducer(UnsupportedProducerNames):
         headers: HeadersInput,
         partition: int | None,
         timestamp_ms: Time | None,
+        delay: Duration | None,
     ) -> BatchSlot:
         transaction, typed = self._core.transaction_number, self._typed
+        name, delays = topic_name(topic), self._delays
+        if delay_ms := 0 if delay is None else duration_ms("delay", delay):
+            headers = delays.add_header(headers, delay_ms)
         if isinstance(topic, Topic):
             value, key, headers = typed.encode(topic, value, key, headers)
-            # Every typed send gets here, and most need not wait.
-            if partition is None and (
-                place := typed.append(topic, value, key, headers, None, timestamp_ms)
-            ):
-                return place
-        name, deadline_ms = topic_name(topic), self._client.now_ms() + self._config.max_block_ms
-        while True:
-            await self._find_partition(name, partition)
-            self._core.check_same_transaction(transaction)
-            readiness = self._accumulator.readiness
-            place = typed.append(topic, value, key, headers, partition, timestamp_ms)
+        record = topic, value, key, headers, partition, timestamp_ms
+        is_checked = not delay_ms or delays.allows(name, delay_ms)
+        # Every typed or delayed send gets here, and most need not wait.
+        may_append = is_checked and partition is None and not self._order.has_line(name)
+        if may_append and (place := typed.append(*record)):
+            return place
+        deadline_ms = self._client.now_ms() + self._config.max_block_ms
+        try_append = partial(self._try_append, transaction, 0 if is_checked else delay_ms, record)
+        async with self._order.turn(name, try_append) as place:
             if place is not None:
                 return place
-            if typed.must_register(topic):
-                await self._on_own_loop(typed.prepare(topic, deadline_ms))
-            else:
-                await self._on_own_loop(self._dispatcher.make_ready(name, deadline_ms, readiness))
+            if not (is_checked or delays.allows(name, delay_ms)):
+                await self._on_own_loop(delays.check(name, delay_ms))
+            while True:
+                await self._find_partition(name, partition)
+                readiness = self._accumulator.readiness
+                if place := self._try_append(transaction, 0, record):
+                    return place
+                if typed.must_register(topic):
+                    await self._on_own_loop(typed.prepare(topic, deadline_ms))
+                else:
+                    ready = self._dispatcher.make_ready(name, deadline_ms, readiness)
+                    await self._on_own_loop(ready)
 
-    async def _delayed(self, topic: str, headers: HeadersInput, delay: Duration) -> HeadersInput:
-        delay_ms = duration_ms("delay", delay)
-        if delay_ms and not self._delays.allows(topic, delay_ms):
-            transaction = self._core.transaction_number
-            if not self._loop_runs():
-                self._check()
-            await self._on_own_loop(self._delays.check(topic, delay_ms))
-            self._core.check_same_transaction(transaction)
-        return self._delays.add_header(headers, delay_ms) if delay_ms else headers
+    def _try_append(
+        self, transaction: int, delay_ms: int, record: tuple[Any, ...]
+    ) -> BatchSlot | None:
+        """Append a record that has waited. ``delay_ms`` is its delay if that needs a check."""
+        self._core.check_same_transaction(transaction)
+        if delay_ms and not self._delays.allows(topic_name(record[0]), delay_ms):
+            return None
+        return self._typed.append(*record)
 
     async def _on_own_loop(self, coroutine: Coroutine[Any, Any, None]) -> None:
         if threading.get_ident() == self._thread:

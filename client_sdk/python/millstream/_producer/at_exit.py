@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 import millstream._client.loop_thread  # noqa: F401
+from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
@@ -61,6 +62,12 @@ def send_the_last(left: int, flush: Callable[[float], int]) -> int:
     if left:
         _log.error("records that were not delivered: %d", left)
     return left
+
+
+def report_the_last(failure: MillstreamError | None) -> None:
+    """Log the failure that ``close`` would have raised."""
+    if failure is not None:
+        _log.error("the program is exiting with an unreported failure: %s", failure)
 
 
 def give_up_the_last(left: int) -> None:

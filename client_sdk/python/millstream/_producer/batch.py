@@ -16,7 +16,6 @@ from copy import copy
 from typing import NamedTuple
 
 from millstream._errors import MillstreamError
-from millstream._producer.unseen import unseen_failures
 from millstream.record import compress, decode_records, decompress, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
@@ -184,6 +183,7 @@ class Batch:
     """A batch of records for one partition, with its delivery state."""
 
     __slots__ = (
+        "__weakref__",
         "abandoned",
         "append_timestamp_ms",
         "attempts",
@@ -193,6 +193,7 @@ class Batch:
         "before_restore",
         "bytes",
         "callbacks",
+        "claims",
         "count",
         "created_ms",
         "done",
@@ -200,6 +201,7 @@ class Batch:
         "durability",
         "encoded",
         "error",
+        "first",
         "has_keys",
         "headers",
         "indeterminate",
@@ -210,7 +212,6 @@ class Batch:
         "partition",
         "parts",
         "payload",
-        "seen",
         "throttled",
         "timestamps",
         "topic",
@@ -263,8 +264,10 @@ class Batch:
         # The result of the delivery.
         self.done = False
         self.error: MillstreamError | None = None
-        # True once the application has checked for an error.
-        self.seen = False
+        # The indexes of the records whose failure the application has received or is waiting for.
+        # The parts of a split batch share its claims, in which their records begin at ``first``.
+        self.claims: dict[object, range] = {}
+        self.first = 0
         self.base_offset: int | None = None
         self.append_timestamp_ms: int | None = None
         self.durability = _UNSPECIFIED
@@ -272,12 +275,6 @@ class Batch:
         self.waiters: list[Callable[[Batch], object]] = []
         # The batches that this one was split into, each with the index of its first record here.
         self.parts: Sequence[tuple[int, Batch]] = ()
-
-    def __del__(self) -> None:
-        # The attribute is missing if an exception such as Ctrl-C interrupted the constructor.
-        error: MillstreamError | None = getattr(self, "error", None)
-        if error is not None and not (self.seen or self.parts):
-            unseen_failures.add(self.topic, str(error), error.code, self.count)
 
     # ---- collecting records
 
@@ -343,6 +340,7 @@ class Batch:
         """
         columns = decode_records(decompress(self.attributes, self.payload), self.count)
         values = columns.values or [None] * self.count
+        self.claim_for_callbacks()
         parts = []
         for begin, end in itertools.pairwise([*starts, self.count]):
             part = Batch(self.topic, self.partition, self.created_ms)
@@ -356,6 +354,7 @@ class Batch:
             part.payload = compress(self.attributes, payload)
             part.attributes = self.attributes
             part.count = end - begin
+            part.claims, part.first = self.claims, self.first + begin
             part.has_keys = self.has_keys
             part.encoded = True
             part.base_sequence = (self.base_sequence + begin) % SEQUENCE_MODULUS
@@ -409,10 +408,20 @@ class Batch:
             except RuntimeError:  # the event loop that waits is closed
                 continue
 
+    def claim(self, begin: int, end: int) -> None:
+        """Note that the application knows the result of these records."""
+        indexes = range(self.first + begin, self.first + end)
+        self.claims[indexes] = indexes
+
+    def claim_for_callbacks(self) -> None:
+        """Claim the records that have a delivery callback, which a flush calls before it raises."""
+        for begin, end, callback in run_ranges(self.callbacks, self.count):
+            if callback is not None:
+                self.claim(begin, end)
+
     def copy_for_callbacks(self) -> "Batch":
         """Return a copy with the result, which can be released while a request still needs the
         records of this batch."""
-        self.seen = True
         made = copy(self)
         made.bytes = 0
         made.drop()
@@ -446,10 +455,15 @@ class Batch:
         fields = self.topic, self.partition, offset, self.timestamp_ms(index), self.durability
         return tuple.__new__(RecordMetadata, fields)
 
-    def error_of(self, index: int) -> MillstreamError | None:
+    def peek_error(self, index: int) -> MillstreamError | None:
         """Return a record's delivery error, or None if it has not failed."""
-        self.seen = True
-        return Batch.error_of(*self.part_at(index)) if self.parts else self.error
+        return Batch.peek_error(*self.part_at(index)) if self.parts else self.error
+
+    def error_of(self, index: int) -> MillstreamError | None:
+        """Like ``peek_error``, but the error now counts as reported to the application."""
+        if (error := self.peek_error(index)) is not None:
+            self.claim(index, index + 1)
+        return error
 
     def result_of(self, index: int) -> RecordMetadata:
         """Return the metadata of a record in a finished batch, or raise its delivery error."""

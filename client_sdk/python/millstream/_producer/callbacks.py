@@ -47,7 +47,6 @@ class DueCallbacks:
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
-        batch.seen = True
         # The thread that is calling the callbacks, or 0.
         self.running = 0
         # The callbacks' first arguments, whose count is the number of callbacks that remain.
@@ -60,7 +59,7 @@ class DueCallbacks:
             errors: Iterator[MillstreamError | None]
             places: Iterator[RecordMetadata]
             if batch.parts:
-                errors = iter([batch.error_of(index) for index in indexes])
+                errors = iter([batch.peek_error(index) for index in indexes])
                 places = map(batch.metadata, indexes)
             else:
                 errors = repeat(batch.error, end - begin)

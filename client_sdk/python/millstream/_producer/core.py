@@ -20,7 +20,6 @@ from millstream._errors import (
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import DeliveryCallback
 from millstream._producer.intake import Append, BatchSlot, HeadersInput, RecordIntake
-from millstream._producer.receipt import Flushed
 from millstream._producer.sender import BatchSender
 from millstream._typed.topic import Topic
 from millstream.record import CODEC_NUMBERS
@@ -50,7 +49,7 @@ class ProducerCore:
         self.clock, self.random = clock, random
         self.accumulator = Accumulator(config, clock, random)
         self.sender = BatchSender(config, self.accumulator, cluster, random)
-        self._failed_before = 0
+        self.unreported = self.sender.unreported
         self.acks = int(_WIRE_ACKS[config.acks])
         self.codec = CODEC_NUMBERS[config.compression_type]
         # The broker times out slightly before the client, so that the client learns the reason.
@@ -147,11 +146,6 @@ class ProducerCore:
         processed again, so its output must not become part of another transaction."""
         if number != self.transaction_number:
             raise InvalidTransactionStateError("the transaction ended while the send was waiting")
-
-    def flushed(self) -> Flushed:
-        """Return the current result of a flush."""
-        failed, self._failed_before = self.sender.failed - self._failed_before, self.sender.failed
-        return Flushed(sum(batch.size for batch in self.sender.pending()), failed)
 
     def throttled(self) -> MillstreamError | None:
         """Return the quota that a broker has recently reported as exceeded."""

@@ -154,7 +154,8 @@ class ProducerDispatcher:
             self._sender.fail_unanswered()
 
     def on_fork(self) -> None:
-        """Make all sends fail in a forked child."""
+        """Make all sends fail in a forked child. The parent reports the earlier failures."""
+        self._core.unreported.clear()
         self._accumulator.refuse(lambda: fork_error("producer"))
 
     def check(self) -> None:

@@ -25,23 +25,25 @@ from millstream._threads import SimpleQueue
 _log = get_logger("millstream")
 
 
-class Flushed(int):
-    """The result of ``flush``: the number of records that are still unacknowledged."""
+# A batch, the index of a call's first record in it, and the records' positions in the call.
+Run = tuple[Batch, int, Sequence[int]]
 
-    # The number of records that failed since the previous flush.
-    failed: int
 
-    def __new__(cls, unacknowledged: int, failed: int) -> "Flushed":
-        """Create the result from both counts."""
-        made = super().__new__(cls, unacknowledged)
-        made.failed = failed
-        return made
+class _Waiting:
+    """Counts the failures of records as reported while the application waits for their result."""
 
-    def __repr__(self) -> str:
-        return f"Flushed({int(self)}, failed={self.failed})"
+    __slots__ = ("_runs",)
 
-    def __str__(self) -> str:
-        return str(int(self))
+    def __init__(self, *runs: Run) -> None:
+        self._runs = runs
+
+    def __enter__(self) -> None:
+        for batch, index, positions in self._runs:
+            batch.claims[self, index] = range(index, index + len(positions))
+
+    def __exit__(self, *_: object) -> None:
+        for batch, index, _positions in self._runs:
+            batch.claims.pop((self, index), None)
 
 
 class _Fields(NamedTuple):
@@ -56,6 +58,9 @@ class _Place(tuple[Batch, int]):
     _fields = _Fields._fields
     batch: Batch = _Fields.batch
     place: int = _Fields.place
+
+    def _waiting(self) -> _Waiting:
+        return _Waiting((self.batch, self.place, (0,)))
 
 
 class _DoneCallback[R]:
@@ -91,13 +96,17 @@ class Receipt(_Place):
         Raises the delivery error, or TimedOutError after ``timeout`` seconds. The default is no
         time limit. A timeout does not cancel the delivery. Ctrl-C interrupts the wait immediately.
         """
-        wait_for((self.batch,), timeout)
+        if not self.batch.done:
+            self.exception(timeout)
         return self.batch.result_of(self.place)
 
     def exception(self, timeout: float | None = None) -> MillstreamError | None:
         """Wait like ``result``, and return the delivery error, or None on success."""
-        wait_for((self.batch,), timeout)
-        return self.batch.error_of(self.place)
+        if self.batch.done:
+            return self.batch.error_of(self.place)
+        with self._waiting():
+            wait_for((self.batch,), timeout)
+            return self.batch.error_of(self.place)
 
     def add_done_callback(self, function: "Callable[[Receipt], object]") -> None:
         """Call ``function(receipt)`` when the record is acknowledged or fails.
@@ -108,20 +117,34 @@ class Receipt(_Place):
 
     def future(self) -> "Future[RecordMetadata]":
         """Return the result as a future, for use with ``concurrent.futures``."""
-        made: Future[RecordMetadata] = Future()
-        made.set_running_or_notify_cancel()
-
-        def settle(receipt: Receipt) -> None:
-            error = receipt.exception()
-            if error is None:
-                made.set_result(receipt.result())
-            else:
-                made.set_exception(error)
-
-        self.add_done_callback(settle)
-        return made
+        return _ReceiptFuture(self)
 
     _condition = UnsupportedName("pass receipt.future() to the functions of concurrent.futures")
+
+
+class _ReceiptFuture(Future[RecordMetadata]):
+    """A receipt as a future. Its failure counts as reported only once the application reads it."""
+
+    def __init__(self, receipt: Receipt) -> None:
+        super().__init__()
+        self._receipt = receipt
+        self.set_running_or_notify_cancel()
+        receipt.add_done_callback(self._settle)
+
+    def _settle(self, receipt: Receipt) -> None:
+        if (error := receipt.batch.peek_error(receipt.place)) is None:
+            self.set_result(receipt.result())
+        else:
+            self.set_exception(error)
+
+    def result(self, timeout: float | None = None) -> RecordMetadata:
+        self.exception(timeout)
+        return self._receipt.result()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        with self._receipt._waiting():
+            super().exception(timeout)
+            return self._receipt.exception()
 
 
 class AsyncReceipt(_Place):
@@ -178,21 +201,18 @@ class AsyncReceipt(_Place):
     def __await__(self) -> Generator[Any, None, RecordMetadata]:
         """Wait until the record is delivered. Cancelling the wait does not cancel the delivery."""
         if not self.batch.done:
-            yield from settled(self.batch)
+            with self._waiting():
+                yield from settled(self.batch)
         return self.batch.result_of(self.place)
 
 
 class _ManyPlaces:
-    """The deliveries of one ``send_many`` call.
-
-    Each run is a tuple of a batch, the first index in that batch, and the records' positions in the
-    call's arguments.
-    """
+    """The deliveries of one ``send_many`` call."""
 
     __slots__ = ("count", "runs")
 
     def __init__(self) -> None:
-        self.runs: list[tuple[Batch, int, Sequence[int]]] = []
+        self.runs: list[Run] = []
         self.count = 0
 
     def __len__(self) -> int:
@@ -204,6 +224,9 @@ class _ManyPlaces:
         return all(batch.done for batch, _, _ in self.runs)
 
     def _results(self) -> list[RecordMetadata]:
+        for batch, index, positions in self.runs:
+            if batch.error is not None:  # The first error reports the failure of the whole call.
+                batch.claim(index, index + len(positions))
         out: list[Any] = [None] * self.count
         for batch, index, positions in self.runs:
             for position in positions:
@@ -233,8 +256,9 @@ class Receipts(_ManyPlaces):
         Raises the error of the first record that failed, or TimedOutError after ``timeout``
         seconds. ``errors`` returns all failures.
         """
-        wait_for([batch for batch, _, _ in self.runs], timeout)
-        return self._results()
+        with _Waiting(*self.runs):
+            wait_for([batch for batch, _, _ in self.runs], timeout)
+            return self._results()
 
 
 class AsyncReceipts(_ManyPlaces):
@@ -244,10 +268,11 @@ class AsyncReceipts(_ManyPlaces):
 
     def __await__(self) -> Generator[Any, None, list[RecordMetadata]]:
         """Wait for all records. Raises the error of the first record that failed."""
-        for batch, _, _ in self.runs:
-            if not batch.done:
-                yield from settled(batch)
-        return self._results()
+        with _Waiting(*self.runs):
+            for batch, _, _ in self.runs:
+                if not batch.done:
+                    yield from settled(batch)
+            return self._results()
 
 
 def wait_for(batches: Sequence[Batch], timeout: float | None) -> None:

@@ -53,6 +53,7 @@ from millstream._producer.call import PRODUCER_EPOCH_MAX, ProduceCall, ProducerI
 from millstream._producer.outcome import SEQUENCE_ERRORS, AttemptOutcome, outcome_of
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 from millstream._producer.transaction_state import TransactionState, copy_of
+from millstream._producer.unreported import UnreportedFailures
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.v1 import broker_service_pb2, errors_pb2
 
@@ -114,8 +115,7 @@ class BatchSender:
         self.on_done: Callable[[Batch], None] = accumulator.release
         # Called with the topic and the error of a failed batch, before the application sees it.
         self.on_failure: Callable[[str, MillstreamError], None] = lambda topic, error: None
-        # Records that have failed so far.
-        self.failed = 0
+        self.unreported = UnreportedFailures()
         # Number of running flushes. While there are any, open batches are sent without delay.
         self.flushing = 0
         # The time at which `collect` must next be called, or None if no timer is needed.
@@ -351,12 +351,13 @@ class BatchSender:
 
     def _report_failure(self, batch: Batch, error: MillstreamError) -> None:
         """Complete a batch with an error, and doom its transaction."""
-        self.failed += batch.count
         self.on_failure(batch.topic, error)
+        doomed = 0
         if self.transaction is not None:
             error = self.transaction.fail(error)
-            # The commit reports the failure, so it need not be logged.
-            batch.seen = batch.seen or self.transaction.failure is not None
+            doomed = 0 if self.transaction.failure is None else self.transaction.number
+        batch.claim_for_callbacks()
+        self.unreported.add(batch, error, doomed)
         batch.complete(error)
 
     def _attempt_failed(
@@ -536,12 +537,14 @@ class BatchSender:
     def abandon_all(
         self, *, queued: bool = True, in_flight: bool = True, wanted: bool = False
     ) -> None:
-        """Drop unacknowledged batches. With ``wanted``, the failures need not be logged."""
+        """Drop unacknowledged batches. With ``wanted``, the failures count as reported."""
         for queue in list(self._accumulator.active):
             for batch in queue.batches():
                 sent = batch in queue.in_flight
                 if in_flight if sent else queued:
-                    batch.seen = batch.seen or wanted
+                    if wanted and not batch.done:
+                        self._accumulator.close_drafts(queue)
+                        batch.claim(0, batch.count)
                     self.abandon(
                         queue,
                         batch,

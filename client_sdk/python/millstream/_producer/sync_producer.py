@@ -31,7 +31,13 @@ from millstream._errors import (
     UnknownPartitionError,
 )
 from millstream._fetch.records import ConsumerRecord
-from millstream._producer.at_exit import STALL_TIMEOUT_S, abort_the_last, send_the_last, watch_exit
+from millstream._producer.at_exit import (
+    STALL_TIMEOUT_S,
+    abort_the_last,
+    report_the_last,
+    send_the_last,
+    watch_exit,
+)
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
@@ -42,7 +48,7 @@ from millstream._producer.inputs import Inputs
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_blocking
 from millstream._producer.processing import ProcessState, StopSignal
-from millstream._producer.receipt import Flushed, Receipt, Receipts
+from millstream._producer.receipt import Receipt, Receipts
 from millstream._producer.record_input import check_details, check_many, reusable
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
 from millstream._producer.typed_sends import TypedColumn, TypedSends, without_schema_headers
@@ -85,6 +91,7 @@ class Producer(UnsupportedProducerNames):
         self._news: SimpleQueue[None] = SimpleQueue()
         self._dispatcher = ProducerDispatcher(self._core, client, self._done)
         self._transactions = Transactions(self._core, client, self._dispatcher)
+        self._sends = self._transactions.sends
         self._inputs = Inputs(self._core)
         self._typed = TypedSends(self._core, client, self._dispatcher)
         self._delays = Delays(client, self._config.max_block_ms)
@@ -110,12 +117,19 @@ class Producer(UnsupportedProducerNames):
         Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
         default is no time limit. An open transaction is aborted. It is safe to call this more than
         once, and every call waits for the records.
+
+        Then raises like ``flush``. If an exception is already being handled, as in a ``finally``
+        clause, the failure is logged and added to that exception as a note instead.
         """
+        self._close(timeout, self._core.unreported.leaving_exception())
+
+    def _close(self, timeout: float | None, leaving: BaseException | None) -> None:
         if self._transactions.in_progress:
             self._inputs.rewind()
         self._thread.end(self._transactions.close(timeout), lambda: self._dispatcher.drain(timeout))
         self._news.put(None)
         self._run_callbacks()
+        self._core.unreported.check(leaving)
 
     def on_fork(self) -> None:
         """Drop the pending callbacks in a forked child, because the parent calls them."""
@@ -129,9 +143,10 @@ class Producer(UnsupportedProducerNames):
             if self._transactions.in_progress:
                 abort_the_last(lambda timeout: self._thread.run(self._transactions.abort(timeout)))
             elif left:
-                self._thread.may_rest = not send_the_last(left, self.flush)
+                self._thread.may_rest = not send_the_last(left, self._flush)
             if self._config.acks == 0 and self._thread.may_rest:
                 self._thread.run(self._dispatcher.finish_streams(STALL_TIMEOUT_S))
+        report_the_last(self._core.unreported.take())
 
     def __enter__(self) -> Self:
         """Return the producer, which is already connected."""
@@ -144,7 +159,7 @@ class Producer(UnsupportedProducerNames):
         traceback: TracebackType | None,
     ) -> None:
         """Close the producer. After Ctrl-C, this waits for one second at most."""
-        self.close(exit_timeout(error))
+        self._close(exit_timeout(error), error)
 
     # ---- sending
 
@@ -172,20 +187,25 @@ class Producer(UnsupportedProducerNames):
 
         Raises RecordTooLargeError, UnknownTopicError, UnknownPartitionError, ClientClosedError or
         ForkedError, and BufferFullError or TimedOutError after max.block.ms. In all these cases the
-        record is not sent.
+        record is not sent, and an open transaction can no longer be committed.
         """
-        if delay is not None:
-            headers = self._delayed(topic_name(topic), headers, delay)
-        if headers is not None:
-            headers = reusable(headers)
-        # CPython calls a function in a local variable faster than one in an instance attribute.
-        append = self._core.append
+        sends = self._sends.current
         try:
-            place = append(topic, value, key, headers, partition, timestamp_ms)
-        except UnknownPartitionError:
-            place = None
-        if place is None:
-            place = self._append_later(topic, value, key, headers, partition, timestamp_ms)
+            if delay is not None:
+                headers = self._delayed(topic_name(topic), headers, delay)
+            if headers is not None:
+                headers = reusable(headers)
+            # CPython calls a function in a local variable faster than one in an instance attribute.
+            append = self._core.append
+            try:
+                place = append(topic, value, key, headers, partition, timestamp_ms)
+            except UnknownPartitionError:
+                place = None
+            if place is None:
+                place = self._append_later(topic, value, key, headers, partition, timestamp_ms)
+        except BaseException as error:
+            sends.fail(error)
+            raise
         return Receipt(place)
 
     def send_and_wait(
@@ -222,18 +242,24 @@ class Producer(UnsupportedProducerNames):
         is in milliseconds since the Unix epoch.
 
         If ``buffer.memory`` is exhausted, this raises BufferFullError (a BufferError) instead of
-        blocking. Call ``poll``, and then retry. The other errors are the same as for ``send``.
+        blocking. Call ``poll``, and then retry. The other errors are the same as for ``send``. In a
+        transaction, use ``send``, because every error makes the commit fail.
         """
         on_delivery = on_delivery or callback
-        if headers is not None:
-            headers = reusable(headers)
-        append = self._core.append
+        sends = self._sends.current
         try:
-            place = append(topic, value, key, headers, partition, timestamp, on_delivery)
-        except UnknownPartitionError:
-            place = None
-        if place is None:
-            self._produce_later(topic, value, key, headers, partition, timestamp, on_delivery)
+            if headers is not None:
+                headers = reusable(headers)
+            append = self._core.append
+            try:
+                place = append(topic, value, key, headers, partition, timestamp, on_delivery)
+            except UnknownPartitionError:
+                place = None
+            if place is None:
+                self._produce_later(topic, value, key, headers, partition, timestamp, on_delivery)
+        except BaseException as error:
+            sends.fail(error)
+            raise
 
     def send_many(
         self,
@@ -256,7 +282,12 @@ class Producer(UnsupportedProducerNames):
         ``flush`` waits for them.
         """
         receipts = Receipts()
-        self._send_many(receipts, topic, values, keys, partition, headers, timestamps_ms)
+        sends = self._sends.current
+        try:
+            self._send_many(receipts, topic, values, keys, partition, headers, timestamps_ms)
+        except BaseException as error:
+            sends.fail(error)
+            raise
         return receipts
 
     def _send_many(
@@ -342,23 +373,35 @@ class Producer(UnsupportedProducerNames):
             self._news.put(None)  # Wake the next thread that is polling.
         return self._run_callbacks() if self._due else 0
 
-    def flush(self, timeout: float | None = None) -> Flushed:
+    def flush(self, timeout: float | None = None) -> int:
         """Send all buffered records immediately, wait for them, and call all pending callbacks.
 
         Returns the number of records that are still unacknowledged, which is zero unless
-        ``timeout`` seconds have passed. The result's ``failed`` attribute counts the records that
-        failed since the previous flush. Their receipts and callbacks receive the errors.
+        ``timeout`` seconds have passed.
+
+        Raises the first delivery error that no receipt, callback or earlier flush has reported. Its
+        message has the number of such records. They may be those of other threads, so a handler
+        that shares the producer should wait for its own receipts.
         """
+        try:
+            left = self._flush(timeout)
+        except MillstreamError:  # The producer is unusable, which may have failed some records.
+            self._core.unreported.check()
+            raise
+        self._core.unreported.check()
+        return left
+
+    def _flush(self, timeout: float | None) -> int:
         self._dispatcher.check()
         try:
             self._thread.run(self._dispatcher.flush(timeout))
         except TimedOutError:
             pass
         self._run_callbacks()
-        return self._core.flushed()
+        return _records(self._core.sender.pending())
 
     def purge(self, *, in_queue: bool = True, in_flight: bool = True) -> None:
-        """Drop unacknowledged records. They fail with PurgedError.
+        """Drop unacknowledged records. They fail with PurgedError, which ``flush`` does not raise.
 
         Records that were in flight may still be appended, and their errors have ``indeterminate``
         set.
@@ -644,6 +687,14 @@ _CALL = (Producer._call.__code__,)
 
 def _records(batches: list[Batch]) -> int:
     return sum(batch.size for batch in batches)
+
+
+def ignore_failures(producer: Producer) -> None:
+    """Report failures only to receipts and callbacks, for an owner that has its own rules.
+
+    ``flush`` and ``close`` then raise no delivery error, and a commit ignores failed sends.
+    """
+    producer._core.unreported.is_enabled = producer._sends.is_enabled = False
 
 
 def connection_error(producer: Producer) -> MillstreamError | None:

@@ -119,9 +119,12 @@ def _as_reported(error: MillstreamError) -> MillstreamError:
     return reported
 
 
-def copy_of(error: MillstreamError, *, indeterminate: bool) -> MillstreamError:
+def copy_of(
+    error: MillstreamError, *, indeterminate: bool, message: str | None = None
+) -> MillstreamError:
     """Return a new error with the same meaning, so that tracebacks do not pile up on one object."""
-    made = type(error)(error.message, indeterminate=indeterminate, details=error.details)
+    message = error.message if message is None else message
+    made = type(error)(message, indeterminate=indeterminate, details=error.details)
     made.retriable, made.abortable, made.fatal = error.retriable, error.abortable, error.fatal
     made.__cause__ = error.__cause__
     return made

@@ -30,6 +30,7 @@ from millstream._loggers import get_logger
 from millstream._producer.call import ProducerIdentity
 from millstream._producer.core import ProducerCore
 from millstream._producer.dispatcher import ProducerDispatcher
+from millstream._producer.failed_sends import FailedSends, TransactionSends
 from millstream._producer.transaction_calls import TransactionCalls
 from millstream._producer.transaction_state import TransactionPhase, TransactionState, copy_of
 
@@ -56,6 +57,7 @@ class Transactions:
         self._sender = core.sender
         self._accumulator = core.accumulator
         self._state = core.sender.transaction or TransactionState()
+        self.sends = FailedSends()
         self._client = client
         self._dispatcher = dispatcher
         self._calls = TransactionCalls(core.config, client)
@@ -118,6 +120,7 @@ class Transactions:
         self._sending_offsets = asyncio.Lock()
         self._offsets = []
         state.number += 1
+        self.sends.begin()
         state.phase = TransactionPhase.OPEN
 
     async def send_offsets(self, offsets: GroupOffsets, timeout: float | None = None) -> None:
@@ -186,10 +189,15 @@ class Transactions:
         self._dispatcher.schedule()
         return reported
 
+    def _take_over_failures(self) -> None:
+        """Keep a flush from raising the failures of a transaction that is being ended."""
+        self._sender.unreported.ended_transaction = self._state.number
+
     # ---- committing
 
     async def commit(self, timeout: float | None) -> None:
         """Commit the open transaction, or keep waiting for an earlier call's commit."""
+        self._take_over_failures()
         if self._commit is None:
             self.check()
             if not (self._state.phase is TransactionPhase.OPEN and self._state.may_be_fenced):
@@ -197,7 +205,7 @@ class Transactions:
             self._state.phase = TransactionPhase.FLUSHING
             for queue in tuple(self._accumulator.active):
                 self._accumulator.close_drafts(queue)
-            self._commit = self._spawn(self._run_commit())
+            self._commit = self._spawn(self._run_commit(self.sends.end()))
         task = self._commit
         error = await self._result(task, "commit", timeout)
         if self._commit is task:
@@ -205,11 +213,13 @@ class Transactions:
         if error is not None:
             raise copy_of(error, indeterminate=error.indeterminate)
 
-    async def _run_commit(self) -> MillstreamError | None:
+    async def _run_commit(self, sends: TransactionSends) -> MillstreamError | None:
         state = self._state
         async with self._sending_offsets:
-            while state.may_send and self._sender.pending():
+            while state.may_send and sends.failure is None and self._sender.pending():
                 await self._dispatcher.flush(None)
+        if state.may_send and sends.failure is not None:
+            self._fail_transaction(sends.failure)
         if state.may_be_fenced:
             await self._detect_fencing()
         if self._sender.fatal is not None:
@@ -255,6 +265,7 @@ class Transactions:
     async def abort(self, timeout: float | None) -> None:
         """Abort the transaction, if there is one. Raises InvalidTransactionStateError if an earlier
         call's commit turns out to have succeeded."""
+        self._take_over_failures()
         self.check()
         commit = self._commit
         if commit is None and not self.in_progress:
@@ -273,6 +284,8 @@ class Transactions:
 
     def _abort_task(self) -> _Ending:
         """Return the abort in progress, or start one."""
+        self._take_over_failures()
+        self.sends.end()
         if self._abort is None or self._abort.done():
             state = self._state
             if state.may_send:
@@ -315,6 +328,7 @@ class Transactions:
         transaction anyway.
         """
         limit_s = self._config.request_timeout_ms / 1000
+        self._take_over_failures()
         try:
             if self.in_progress and self._sender.fatal is None and not self._dispatcher.closed:
                 has_content = self._state.is_used or self._sender.pending()

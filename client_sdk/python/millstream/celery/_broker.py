@@ -21,7 +21,7 @@ from millstream._errors import (
 )
 from millstream._loggers import get_logger
 from millstream._producer.receipt import Receipt
-from millstream._producer.sync_producer import Producer, connection_error
+from millstream._producer.sync_producer import Producer, connection_error, ignore_failures
 from millstream.celery import _names as names
 from millstream.celery._bindings import LISTENERS, Bindings
 from millstream.celery._deadlines import Call, Deadline
@@ -68,6 +68,7 @@ class Broker:
         self.settings = settings
         timeout = {"default.api.timeout.ms": int(connect_timeout * 1000)}
         self._producer = untraced(Producer({**timeout, **settings.producer}))
+        ignore_failures(self._producer)  # Each publish reports its own outcome, even a timeout.
         self.topics = Topics(settings)
         self.bindings = Bindings(settings, self._producer, self.topics)
         self.mailboxes = mailboxes

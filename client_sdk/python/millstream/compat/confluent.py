@@ -22,6 +22,7 @@ import millstream
 from millstream import MillstreamError, OffsetAndMetadata
 from millstream._client.config import SYNONYMS
 from millstream._client.value_types import K, V
+from millstream._producer.sync_producer import ignore_failures
 
 TIMESTAMP_NOT_AVAILABLE, TIMESTAMP_CREATE_TIME, TIMESTAMP_LOG_APPEND_TIME = 0, 1, 2
 OFFSET_BEGINNING, OFFSET_END, OFFSET_STORED, OFFSET_INVALID = -2, -1, -1000, -1001
@@ -328,6 +329,8 @@ class Producer:
         self._callback_errors: dict[int, Exception] = {}
         with _as_kafka():
             self._client = millstream.Producer.from_config(self._settings)
+        # confluent-kafka reports only to callbacks, and its programs retry after a BufferError.
+        ignore_failures(self._client)
 
     def produce(
         self,
@@ -381,7 +384,7 @@ class Producer:
     def flush(self, timeout: float = -1) -> int:
         """Wait until all records are delivered, and return how many are still pending."""
         with _as_kafka():
-            left = int(self._client.flush(_s(timeout)))
+            left = self._client.flush(_s(timeout))
         self._raise_callback_error()
         return left
 

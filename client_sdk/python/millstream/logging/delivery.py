@@ -22,7 +22,12 @@ from millstream._errors import (
 )
 from millstream._producer.at_exit import forget_exit
 from millstream._producer.receipt import Receipt, Receipts
-from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
+from millstream._producer.sync_producer import (
+    Producer,
+    connection_error,
+    exceeded_quota,
+    ignore_failures,
+)
 from millstream.logging.line import Line
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shortening import shorten
@@ -165,6 +170,7 @@ class Delivery:
             if self._producer is None:
                 self._producer = Producer(thread=self._loop, **self._options)
                 forget_exit(self._producer)
+                ignore_failures(self._producer)
             # An error that concerns the topic is raised here, and is not blamed on a line.
             self._producer.partitions_for(self._topic)
             while self._unsent:

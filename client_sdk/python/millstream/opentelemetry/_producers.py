@@ -3,7 +3,7 @@
 A record whose headers already name a span stays in that trace, as when a program forwards it.
 """
 
-from collections.abc import Iterator, Sequence, Sized
+from collections.abc import Iterator, Sized
 from contextlib import contextmanager
 from typing import Any
 
@@ -12,11 +12,10 @@ from opentelemetry.trace import Span
 
 from millstream._errors import MillstreamError
 from millstream._fetch.records import ConsumerRecord
-from millstream._producer.batch import Batch
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import _awaitable
 from millstream._producer.processing import ProcessState
-from millstream._producer.receipt import Receipt
+from millstream._producer.receipt import Receipt, Run
 from millstream._producer.record_input import as_headers, check_details
 from millstream._typed.topic import Topic, topic_name
 from millstream.opentelemetry import _spans
@@ -24,9 +23,6 @@ from millstream.opentelemetry._headers import extract, headers_of, merge, produc
 from millstream.opentelemetry._processing import processing
 from millstream.opentelemetry._spans import Function, Wrappers, is_traced
 from millstream.record.columns import RecordHeaders
-
-# A batch, the index of a call's first record in it, and the records' positions in the call.
-_Run = tuple[Batch, int, Sequence[int]]
 
 
 @contextmanager
@@ -37,6 +33,17 @@ def _failing(span: Span) -> Iterator[None]:
     except BaseException as error:
         _spans.set_raised(span, error)
         span.end()
+        raise
+
+
+@contextmanager
+def _failing_transaction(producer: Any) -> Iterator[None]:
+    """Treat an exception of the block like one of the producer's own ``send``."""
+    sends = producer._sends.current
+    try:
+        yield
+    except BaseException as error:
+        sends.fail(error)
         raise
 
 
@@ -77,13 +84,13 @@ def _end_after_one(span: Span, place: BatchSlot) -> None:
         span.set_attribute(_spans.PARTITION, str(stored.partition))
         if stored.offset is not None:
             span.set_attribute(_spans.OFFSET, stored.offset)
-        _end(span, _error_of(*receipt))
+        _end(span, receipt.batch.peek_error(receipt.place))
 
     if span.is_recording():
         Receipt(place).add_done_callback(end)
 
 
-def _end_after_many(span: Span, runs: list[_Run]) -> None:
+def _end_after_many(span: Span, runs: list[Run]) -> None:
     # The callbacks may run in different threads. The last one takes the zero.
     countdown = list(range(len(runs)))
 
@@ -93,7 +100,7 @@ def _end_after_many(span: Span, runs: list[_Run]) -> None:
         if len(partitions := {batch.partition for batch, _, _ in runs}) == 1:
             span.set_attribute(_spans.PARTITION, str(partitions.pop()))
         errors = (
-            _error_of(batch, index)
+            batch.peek_error(index)
             for batch, first, positions in runs
             if batch.error is not None
             for index in range(first, first + len(positions))
@@ -104,11 +111,6 @@ def _end_after_many(span: Span, runs: list[_Run]) -> None:
         span.end()
     for batch, first, _ in runs:
         Receipt((batch, first)).add_done_callback(end)
-
-
-def _error_of(batch: Batch, index: int) -> MillstreamError | None:
-    """Like ``Batch.error_of``, but the failure is still logged unless the application checks it."""
-    return _error_of(*batch.part_at(index)) if batch.parts else batch.error
 
 
 def _end(span: Span, error: MillstreamError | None) -> None:
@@ -129,7 +131,8 @@ def _send(send: Function) -> Function:
     ) -> Any:
         if not is_traced(self):
             return send(self, topic, value, key, headers, *rest, **options)
-        span, headers = _start_one(topic, headers)
+        with _failing_transaction(self):
+            span, headers = _start_one(topic, headers)
         with _failing(span):
             receipt = send(self, topic, value, key, headers, *rest, **options)
         _end_after_one(span, receipt)
@@ -150,7 +153,8 @@ def _async_send(send: Function) -> Function:
     ) -> Any:
         if not is_traced(self):
             return await send(self, topic, value, key, headers, *rest, **options)
-        span, headers = _start_one(topic, headers)
+        with _failing_transaction(self):
+            span, headers = _start_one(topic, headers)
         with _failing(span):
             receipt = await send(self, topic, value, key, headers, *rest, **options)
         _end_after_one(span, receipt)
@@ -175,9 +179,10 @@ def _produce(produce: Function) -> Function:
             produce(self, topic, value, key, partition, on_delivery, timestamp, headers, callback)
             return
         # ``produce`` returns no receipt, and a delivery callback would wait for ``poll``.
-        span, headers = _start_one(topic, headers)
+        with _failing_transaction(self):
+            span, headers = _start_one(topic, headers)
         record = topic, value, key, headers, partition, timestamp, on_delivery or callback
-        with _failing(span):
+        with _failing_transaction(self), _failing(span):
             place = self._produce_later(*record)
         _end_after_one(span, place)
 
@@ -188,8 +193,9 @@ def _send_many(send: Function) -> Function:
     def wrapper(self: Any, topic: str, values: Any, *rest: Any, **options: Any) -> Any:
         if not is_traced(self):
             return send(self, topic, values, *rest, **options)
-        values = values if isinstance(values, Sized) else list(values)
-        span, options["headers"] = _start_many(topic, len(values), options.get("headers"))
+        with _failing_transaction(self):
+            values = values if isinstance(values, Sized) else list(values)
+            span, options["headers"] = _start_many(topic, len(values), options.get("headers"))
         with _failing(span):
             receipts = send(self, topic, values, *rest, **options)
         _end_after_many(span, receipts.runs)
@@ -202,8 +208,9 @@ def _async_send_many(send: Function) -> Function:
     async def wrapper(self: Any, topic: str, values: Any, *rest: Any, **options: Any) -> Any:
         if not is_traced(self):
             return await send(self, topic, values, *rest, **options)
-        values = values if isinstance(values, Sized) else list(values)
-        span, options["headers"] = _start_many(topic, len(values), options.get("headers"))
+        with _failing_transaction(self):
+            values = values if isinstance(values, Sized) else list(values)
+            span, options["headers"] = _start_many(topic, len(values), options.get("headers"))
         with _failing(span):
             receipts = await send(self, topic, values, *rest, **options)
         _end_after_many(span, receipts.runs)

@@ -105,10 +105,13 @@ class Invocation:
         """Create a producer. The settings of -X and --config override ``extra``."""
         from millstream import Producer
         from millstream._client.untraced import untraced
+        from millstream._producer.sync_producer import ignore_failures
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
         limits = {"default.api.timeout.ms": whole_ms, "max.block.ms": whole_ms}
-        return untraced(Producer.from_config({**limits, **extra, **self.settings}))
+        producer = untraced(Producer.from_config({**limits, **extra, **self.settings}))
+        ignore_failures(producer)  # Commands read their receipts, and name the input that failed.
+        return producer
 
     def consumer(self, extra: Mapping[str, Any]) -> "Consumer":
         """Create a consumer. The settings of -X and --config override ``extra``."""

@@ -165,8 +165,8 @@ class EntrySender:
         if self._producer is not None:
             self._producer.close(0)
         for portion in self._pending:
-            for receipt, _ in portion.runs:
-                receipt.batch.error_of(0)  # Otherwise the producer logs them as lost.
+            for (batch, index), count in portion.runs:
+                batch.claim(index, index + count)  # Otherwise the producer logs them as lost.
 
     def connect(self) -> None:
         """Connect, and let the cluster create the topic. This must precede ``send``."""

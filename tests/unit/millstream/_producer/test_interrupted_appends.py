@@ -189,7 +189,6 @@ def test_a_producer_that_is_closed_in_the_middle_of_an_append_leaves_nothing_ope
         for place in places if interrupts.happened else ():
             assert place is not None
             assert place[0].done
-            place[0].seen = True
         return interrupts.happened
 
     at = 0

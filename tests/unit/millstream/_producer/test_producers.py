@@ -152,7 +152,8 @@ async def test_async_room_that_never_comes_is_an_error(cluster: FakeCluster) -> 
         await producer.send("t", b"x" * 1_016, partition=0)
     with pytest.raises(BufferFullError):
         await producer.send("t", b"x" * 1_016, partition=0)
-    await producer.close(timeout=0.01)
+    with pytest.raises(PurgedError, match="16 records failed"):
+        await producer.close(timeout=0.01)
 
 
 async def test_async_callbacks_run_on_the_loop_and_may_fail(cluster: FakeCluster) -> None:

@@ -2,16 +2,12 @@
 
 import asyncio
 import concurrent.futures
-import gc
-import logging
-import threading
 from collections.abc import Iterator
 
 import pytest
 
-from millstream import AsyncProducer, Producer, RecordTooLargeError, TimedOutError
-from millstream._producer import unseen
-from tests.fakes.broker import FakeCluster, Fault
+from millstream import AsyncProducer, Producer, RecordTooLargeError
+from tests.fakes.broker import FakeCluster
 
 
 @pytest.fixture
@@ -61,45 +57,6 @@ def test_blocking_receipts_make_futures_for_those_who_ask(cluster: FakeCluster) 
         assert sorted(one.result().offset or 0 for one in done) == [0, 1, 2]
         with pytest.raises(AttributeError, match=r"receipt\.future\(\)"):
             concurrent.futures.wait(receipts)  # type: ignore[arg-type]
-
-
-def test_flush_says_how_many_records_failed(cluster: FakeCluster) -> None:
-    with Producer(bootstrap_servers=cluster.bootstrap) as producer:
-        producer.send_and_wait("t", b"x")
-        cluster.script("t", 0, Fault(reason="CORRUPT_BATCH"))
-        receipts = [producer.send("t", b"x") for _ in range(3)]
-        flushed = producer.flush()
-        failed = sum(receipt.exception() is not None for receipt in receipts)
-        assert failed > 0
-        assert (flushed, flushed.failed) == (0, failed)
-        assert producer.flush().failed == 0
-
-
-@pytest.mark.parametrize("looks", [True, False])
-def test_a_failure_is_logged_if_nobody_looks(
-    cluster: FakeCluster,
-    caplog: pytest.LogCaptureFixture,
-    monkeypatch: pytest.MonkeyPatch,
-    looks: bool,
-) -> None:
-    cluster.create_topic("own")  # what other tests left may be told here too
-    monkeypatch.setattr(unseen.unseen_failures, "_known", {})
-    cluster.always = Fault(hold=threading.Event())
-    limits = {"delivery_timeout_ms": 2_000, "request_timeout_ms": 1_000}
-    with (
-        caplog.at_level(logging.ERROR, "millstream"),
-        Producer(bootstrap_servers=cluster.bootstrap, **limits) as producer,
-    ):
-        receipt = producer.send("own", b"x")
-        producer.flush(10)
-        if looks:
-            with pytest.raises(TimedOutError):
-                receipt.result()
-        cluster.always = None
-        del receipt
-        producer.send_and_wait("own", b"y")
-        gc.collect()
-    assert ("records for own were not delivered (1)" in caplog.text) is not looks
 
 
 def test_a_refused_record_leaves_nothing_behind(cluster: FakeCluster) -> None:

@@ -303,7 +303,7 @@ def test_pending_records_go_to_a_recreated_topic_in_order(recreations: int) -> N
         expected += [b"in flight", b"buffered", b"later"]
     world.settle()
     assert world.values() == expected
-    assert (world.sender.failed, world.accumulator.buffered) == (0, 0)
+    assert (len(world.sender.unreported), world.accumulator.buffered) == (0, 0)
 
 
 @pytest.mark.parametrize("is_answered", [False, True])

@@ -290,8 +290,6 @@ class LineSender:
 
     def _remove_failed(self) -> None:
         """Find the lines that have failed behind a line whose partition is unavailable."""
-        if not self.producer.flush(0).failed:
-            return
         for _ in range(len(self._pending)):
             number, receipt = self._pending.popleft()
             if receipt.done() and (error := receipt.exception()):

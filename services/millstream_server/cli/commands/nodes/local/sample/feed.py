@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
-from millstream import Admin, MillstreamError, Producer, Receipt, Topic
+from millstream import Admin, MillstreamError, Producer, Topic
 from millstream._client.untraced import untraced
 from millstream_server.cli.commands.nodes.local.sample.orders import Order
 from millstream_server.cli.commands.nodes.local.sample.readers import SampleReaders
@@ -91,13 +91,9 @@ class SampleFeed:
         }
         orders = Topic(ORDER_TOPIC, Order, key="id")
         readers: SampleReaders | None = None
-        receipts: list[Receipt] = []
         for line in sample_lines(start_ms, Random(start_ms)):
             while line.timestamp_ms > due_ms:
                 producer.flush()
-                for receipt in receipts:
-                    receipt.result()
-                receipts.clear()
                 if not self._has_history:
                     self._has_history = True
                     self._on_ready(True)
@@ -112,6 +108,6 @@ class SampleFeed:
                 return
             topic = SPAN_TOPIC if line.is_span else LOG_TOPICS[line.service]
             if line.timestamp_ms > stored_ms[topic]:
-                receipts.append(producer.send(topic, line.value, timestamp_ms=line.timestamp_ms))
+                producer.send(topic, line.value, timestamp_ms=line.timestamp_ms)
             if line.order and line.timestamp_ms > stored_ms[ORDER_TOPIC]:
-                receipts.append(producer.send(orders, line.order, timestamp_ms=line.timestamp_ms))
+                producer.send(orders, line.order, timestamp_ms=line.timestamp_ms)
