@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cluster.released import unpack_release
-from tests.compatibility.test_rolling_upgrade import RELEASES
+from tests.releases import RELEASES
 
 
 @pytest.fixture(scope="session")

@@ -1,14 +1,13 @@
-"""Snapshots of the data and the public surface of each release, in ``released/<name>/``::
+"""Snapshots of the data that each release stores, in ``released/<name>/``::
 
     data.txz        the data folder of an embedded node, written by the release
     archive.txz     its archive and continuous backup; older snapshots have any archive in data.tgz
     backup.txz      a separate backup
     stored.json.gz  the contents that must be readable from that folder
-    surface.json    the names and options that programs and scripts could rely on
 
 ``python -m tests.compatibility.release NAME`` takes a snapshot of this tree. Run it for every
-release, and whenever a stored format changes. The snapshot of a development version has no surface,
-because only a release promises one.
+release, and whenever a stored format changes. The name is the commit's first seven digits. If it
+ends in ``-upgraded``, release 0.6.0 creates the folder, and stores policies that stay unconfirmed.
 """
 
 import gzip
@@ -17,13 +16,12 @@ import sys
 import tarfile
 import tempfile
 import time
-import tomllib
 from pathlib import Path
-from typing import Any
 
 from millstream import Admin
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.released import python, unpack_release
 from tests.cluster.restored import command
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_alerts import store_alerts, store_rules
@@ -41,14 +39,14 @@ from tests.compatibility.stored_schemas import store_schemas
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import jwt_settings, store_security
 from tests.compatibility.stored_transactions import store_transactions
-from tests.compatibility.surface import describe
+from tests.compatibility.stored_unconfirmed import store_beside_unconfirmed, store_unconfirmed
 from tests.fakes.scripted_provider import ScriptedProvider
-from tests.repository import ROOT
+from tests.releases import RELEASES
 from tests.waiting import wait_until
 
 RELEASED = Path(__file__).parent / "released"
 NAMES = sorted(path.name for path in RELEASED.iterdir())
-RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/surface.json"))
+RELEASE_NAMES = [commit[:7] for commit in RELEASES.values()]
 
 
 def unpack(name: str, folder: Path) -> None:
@@ -68,11 +66,6 @@ def stored_by(name: str) -> Stored:
     return json.loads(gzip.decompress((RELEASED / name / "stored.json.gz").read_bytes()))
 
 
-def surface_of(name: str) -> dict[str, Any]:
-    """Return the public surface of the release."""
-    return json.loads((RELEASED / name / "surface.json").read_text())
-
-
 def until_compacted(logs: Path) -> None:
     """Wait until the logs of one topic, and the log that the Kafka producer wrote, have compacted
     segments. The file name of a compacted segment has several parts."""
@@ -86,11 +79,26 @@ def store_membership(address: str) -> None:
         admin.move_voter(1, address)
 
 
+def begin_with_0_6(working: Path, port: int) -> None:
+    """Let release 0.6.0 create the node's folder, and store its policies."""
+    source = unpack_release(working.parent, RELEASES["0.6.0"])
+    program = [*python(source), "-m", "millstream_server.cli"]
+    node = EmbeddedNode(working, port=port, program=program, log_retention_ms=-1)
+    node.start()
+    try:
+        store_unconfirmed(node.address)
+    finally:
+        node.stop()
+
+
 def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
     """Save a snapshot of this tree under a new name."""
     (working / "archive").mkdir(parents=True)
     ports = ReservedPorts()
     port = ports.take()
+    is_upgraded = name.endswith("-upgraded")
+    if is_upgraded:
+        begin_with_0_6(working, port)
     node = EmbeddedNode(
         working,
         port=port,
@@ -113,6 +121,8 @@ def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
         store_erasure(node.address, working)
         store_parsers(node.address)
         stored = store(node.address)
+        if is_upgraded:
+            stored["unconfirmed_schema_id"] = store_beside_unconfirmed(node.address)
         store_schemas(node.address, working, stored)
         stored["has_parsers"] = True
         stored["policy_replacement"] = store_policies(node.address)
@@ -148,9 +158,6 @@ def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
         with tarfile.open(folder / f"{part}.txz", "w:xz") as packed:
             packed.add(working / part, part)
     (folder / "stored.json.gz").write_bytes(gzip.compress(json.dumps(stored).encode()))
-    if ".dev" not in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]:
-        surface = json.dumps(describe(), indent=0, sort_keys=True)
-        (folder / "surface.json").write_text(surface + "\n")
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ from millstream.v1.search_service_pb2 import SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from tests.cluster.restored import committed_values
+from tests.compatibility.stored_unconfirmed import UNCONFIRMED_POLICIES, check_unconfirmed
 from tests.sealing import wait_until_sealed
 from tests.waiting import LIMIT_S, wait_until
 
@@ -42,8 +43,10 @@ def store_policies(address):
         return admin.hash_value("users", _SECRET)
 
 
-def unconfirmed_in(stored):
+def _unconfirmed_in(stored):
     """Return the names of the policies of a snapshot that await a confirmation."""
+    if "unconfirmed_schema_id" in stored:
+        return [policy.name for policy in UNCONFIRMED_POLICIES]
     if "policies_read_schemas" in stored:
         return []
     if "schemas" in stored:  # Each of them reads the records of these schemas differently.
@@ -52,13 +55,16 @@ def unconfirmed_in(stored):
     return ["chatty"] if "has_own_values" in stored else ["chatty", "noise"]
 
 
-def check_policies(address, replacement, *, unconfirmed):
+def check_policies(address, snapshot):
     """Check the definitions, the key and the records, and that the policies still apply."""
+    replacement, unconfirmed = snapshot["policy_replacement"], _unconfirmed_in(snapshot)
+    schema_id = snapshot.get("unconfirmed_schema_id")
+    policies = [*UNCONFIRMED_POLICIES, *_POLICIES] if schema_id else _POLICIES
     stored = {"kept": b"kept", _SECRET: replacement.encode()}
     sent = [line for lines in _BATCHES for line in lines]
     kept = {(0, offset): stored[line] for offset, line in enumerate(sent) if line in stored}
     with Admin(bootstrap_servers=address) as admin:
-        assert [info.policy for info in admin.list_policies()] == _POLICIES
+        assert [info.policy for info in admin.list_policies()] == policies
         wait_until(lambda: admin.describe_quorum().metadata_version >= SCHEMAS_VERSION)
         assert [info.name for info in admin.list_policies() if info.unconfirmed] == unconfirmed
         assert admin.hash_value("users", _SECRET) == replacement
@@ -74,3 +80,5 @@ def check_policies(address, replacement, *, unconfirmed):
         )
         names = {one.name for response in responses for one in response.progress.removing_policies}
     assert names == {"chatty", "former", "noise"}
+    if schema_id:
+        check_unconfirmed(address, schema_id)

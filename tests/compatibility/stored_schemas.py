@@ -57,6 +57,8 @@ def store_schemas(address, folder: Path, stored):
         for subject in ("hidden-value", "removed-value"):
             admin.delete_schemas(subject)
         admin.delete_schemas("removed-value", permanent=True)
+        if earlier_id := stored.get("unconfirmed_schema_id"):
+            ids.append(earlier_id)
         schemas = [_described(admin, each) for each in (*ids, _IMPORTED.id)]
         stored["schemas"] = {"schemas": schemas, "subjects": _subjects(admin)}
     wait_until(lambda: len(list(folder.glob("archive/*/*/schemas/*.json"))) == len(schemas))

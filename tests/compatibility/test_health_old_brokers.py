@@ -10,19 +10,19 @@ from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import format_folders
 from tests.cluster.released import command, run_version, unpack_release
+from tests.releases import LAST_VERSION, RELEASES
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
 
 @pytest.mark.parametrize(
-    ("commit", "count_without_quorum"),
+    ("version", "count_without_quorum"),
     # Without a quorum, brokers up to 0.3.0 reject a new client, so there are no counts.
-    [("27fb9a8", None), ("deac5b1e", None), ("04c06ba85", 1)],
-    ids=["0.2.0", "0.3.0", "0.6.0"],
+    [("0.2.0", None), ("0.3.0", None), (LAST_VERSION, 1)],
 )
-def test_advice_and_failures_are_distinguished(commit, count_without_quorum, tmp_path, capsys):
-    old = unpack_release(tmp_path, commit)
+def test_advice_and_failures_are_distinguished(version, count_without_quorum, tmp_path, capsys):
+    old = unpack_release(tmp_path, RELEASES[version])
 
     def prepare(plan):
         format_folders(plan)

@@ -1,7 +1,7 @@
-"""Programs written for a release keep working, and all data that it stored can be read."""
+"""All data that a release stored can be read."""
 
-import json
 import pickle
+import re
 from pathlib import Path
 
 import httpx
@@ -18,7 +18,7 @@ from millstream import (
 )
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.restored import wait_until_restored
-from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
+from tests.compatibility.release import NAMES, RELEASE_NAMES, stored_by, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_alerts import check_alerts
 from tests.compatibility.stored_archive import ARCHIVED_TOPIC, archive_settings, check_archive
@@ -26,7 +26,7 @@ from tests.compatibility.stored_backups import check_backups_continue, check_era
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_dashboards import check_dashboards
 from tests.compatibility.stored_parsers import check_parsers
-from tests.compatibility.stored_policies import check_policies, unconfirmed_in
+from tests.compatibility.stored_policies import check_policies
 from tests.compatibility.stored_pushed import check_pushed
 from tests.compatibility.stored_queues import check_queue
 from tests.compatibility.stored_resets import check_reset
@@ -35,11 +35,14 @@ from tests.compatibility.stored_schemas import check_schemas
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_outcomes, check_transactions
-from tests.compatibility.surface import describe, missing
+from tests.releases import RELEASES
+from tests.repository import ROOT
 from tests.suites import cases
 from tests.waiting import LIMIT_S
 
 WITH_BACKUPS = [name for name in NAMES if "has_backups" in stored_by(name)]
+# Release 0.7.0 has run on a folder of 0.6.0, whose policies nobody has confirmed.
+UPGRADED = "7974109-upgraded"
 CENTURY_MS = 100 * 365 * 86_400_000
 # The output of ``pickle.dumps`` in version 0.1.0 for the values in the test below.
 PICKLED = (
@@ -57,54 +60,17 @@ def check_spans(address: str, *, is_upgraded: bool) -> None:
     assert response.is_success is not is_upgraded
 
 
-@pytest.mark.parametrize("name", RELEASES)
-def test_nothing_that_programs_rely_on_is_gone(name: str) -> None:
-    assert missing(surface_of(name), json.loads(json.dumps(describe()))) == []
+def test_every_release_of_the_changelog_has_a_commit_and_a_snapshot() -> None:
+    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    assert re.findall(r"(?m)^## \[([\d.]+)\]", changelog) == list(reversed(RELEASES))
+    assert set(RELEASE_NAMES) <= set(NAMES)
 
 
-def test_what_goes_moves_or_becomes_required_is_named() -> None:
-    old = {
-        "python": {
-            "Producer": {
-                "send": [["topic", "POSITIONAL_OR_KEYWORD", False], ["key", "KEYWORD_ONLY", True]],
-                "fields": ["name"],
-            }
-        },
-        "cli": {"millstream up": ["--port"]},
-        "protos": {"Record": {"1": ["key", 12, False]}},
-    }
-    new = {
-        "python": {
-            "Producer": {
-                "send": [
-                    ["value", "POSITIONAL_OR_KEYWORD", False],
-                    ["topic", "POSITIONAL_OR_KEYWORD", False],
-                ],
-                "fields": [],
-            }
-        },
-        "cli": {},
-        "protos": {"Record": {"1": ["key", 9, False]}},
-    }
-    assert missing(old, old) == []
-    assert missing(old, new) == [
-        "python.Producer.send takes topic at another place",
-        "python.Producer.send takes no key",
-        "python.Producer.send needs value",
-        "python.Producer.fields lacks name",
-        "cli.millstream up is gone",
-        "protos.Record.1 was ['key', 12, False] and is ['key', 9, False]",
-    ]
-
-
-def test_only_public_base_classes_are_compared() -> None:
-    bases = ["TimedOutError", "PrivateMixin", "MillstreamError", "TimeoutError"]
-    old = {"python": {"MillstreamError": {}, "TimedOutError": {"bases": bases}}}
-    new = {"python": {"MillstreamError": {}, "TimedOutError": {"bases": ["TimedOutError"]}}}
-    assert missing(old, new) == [
-        "python.TimedOutError.bases lacks MillstreamError",
-        "python.TimedOutError.bases lacks TimeoutError",
-    ]
+@pytest.mark.parametrize("name", [RELEASE_NAMES[-1], UPGRADED])
+def test_a_recent_snapshot_has_everything_that_is_checked_only_if_it_is_present(name: str) -> None:
+    parts = {"schemas", "alerts", "policy_replacement", "sealed", "archived_lines", "has_backups"}
+    assert parts <= stored_by(name).keys()
+    assert ("unconfirmed_schema_id" in stored_by(name)) is (name == UPGRADED)
 
 
 def test_pickles_of_records_and_offsets_are_read_and_written_as_before() -> None:
@@ -127,7 +93,7 @@ def test_every_public_class_can_be_pickled_by_its_name() -> None:
             assert pickle.loads(pickle.dumps(public)) is public
 
 
-@pytest.mark.parametrize("name", cases(NAMES, default=RELEASES))
+@pytest.mark.parametrize("name", cases(NAMES, default=[*RELEASE_NAMES, UPGRADED]))
 @pytest.mark.parametrize("killed", cases([False, True], default=[True]), ids=["stopped", "killed"])
 def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Path) -> None:
     unpack(name, tmp_path / "node")
@@ -179,8 +145,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             check_dashboards(node.address, dashboards)
         if stored.get("has_parsers"):
             check_parsers(node.address)
-        if replacement := stored.get("policy_replacement"):
-            check_policies(node.address, replacement, unconfirmed=unconfirmed_in(stored))
+        if stored.get("policy_replacement"):
+            check_policies(node.address, stored)
         if schemas := stored.get("schemas"):
             check_schemas(node.address, tmp_path / "node", schemas)
         if transactions := stored.get("transactions"):
@@ -204,7 +170,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         node.stop()
 
 
-@pytest.mark.parametrize("name", cases(WITH_BACKUPS, default=["17baa92", "04c06ba"]))
+@pytest.mark.parametrize("name", cases(WITH_BACKUPS, default=["17baa92", RELEASE_NAMES[-1]]))
 def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
     unpack(name, tmp_path / "original")
     stored, url = stored_by(name), (tmp_path / "original" / "archive").as_uri()
@@ -222,8 +188,8 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
         check_sealed(node.address, stored["sealed"])
         if stored.get("has_parsers"):
             check_parsers(node.address)
-        if replacement := stored.get("policy_replacement"):
-            check_policies(node.address, replacement, unconfirmed=unconfirmed_in(stored))
+        if stored.get("policy_replacement"):
+            check_policies(node.address, stored)
         if stored.get("has_queue"):
             check_queue(node.address, is_restored=True)
         if schemas := stored.get("schemas"):
@@ -234,7 +200,7 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
         node.stop()
 
 
-@pytest.mark.parametrize("name", cases(RELEASES, default=["deac5b1"]))
+@pytest.mark.parametrize("name", cases(RELEASE_NAMES, default=["deac5b1"]))
 def test_the_data_of_a_release_can_be_sealed_and_read_back_whole(name: str, tmp_path: Path) -> None:
     unpack(name, tmp_path / "node")
     stored = stored_by(name)

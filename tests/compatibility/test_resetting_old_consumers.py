@@ -7,7 +7,7 @@ import pytest
 from millstream import Admin, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
 from tests.cluster.released import python, unpack_release
-from tests.compatibility.release import RELEASES
+from tests.releases import LAST_VERSION, RELEASES
 from tests.suites import cases
 
 # It reads three records, waits for a line, and then prints the offsets of the next two.
@@ -25,9 +25,9 @@ consumer.close()
 """
 
 
-@pytest.mark.parametrize("release", cases(RELEASES, default=["04c06ba"]))
-def test_a_released_consumer_continues_at_the_new_offset(release, tmp_path):
-    source = unpack_release(tmp_path, release)
+@pytest.mark.parametrize("version", cases(RELEASES, default=[LAST_VERSION]))
+def test_a_released_consumer_continues_at_the_new_offset(version, tmp_path):
+    source = unpack_release(tmp_path, RELEASES[version])
     partition = TopicPartition("orders", 0)
     with Cluster() as cluster, Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         admin.create_topics([NewTopic("orders", 1)])

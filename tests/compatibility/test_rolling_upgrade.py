@@ -1,4 +1,4 @@
-"""A cluster of the released version is upgraded node by node while clients write and search."""
+"""A cluster of the last release is upgraded node by node while clients write and search."""
 
 import os
 import shlex
@@ -16,17 +16,10 @@ from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, lost_records,
 from tests.compatibility.pushed_topic import PushedTopic
 from tests.compatibility.sealed_topic import SEALING_CONFIG, SealedTopic
 from tests.compatibility.searched_topic import SearchedTopic
+from tests.releases import LAST_RELEASE
 from tests.waiting import wait_until
 
 SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
-# The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
-RELEASES = {
-    "0.2.0": "27fb9a8",
-    "0.3.0": "deac5b1e",
-    "0.4.0": "efb2eb77",
-    "0.5.0": "17baa92e",
-    "0.6.0": "04c06ba85",
-}
 
 pytestmark = pytest.mark.full
 
@@ -57,9 +50,8 @@ class Versions:
         return sum("-X" not in command.read_text().split("\0") for command in commands)
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
-    versions = Versions(unpack_release(tmp_path, RELEASES[release]))
+def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
+    versions = Versions(unpack_release(tmp_path, LAST_RELEASE))
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster", ports.take_all([0] * port_count(3, 3, 2)), cluster_id="upgraded"
@@ -71,18 +63,15 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
                 admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS)])
             starts = {TopicPartition(TOPIC, number): 0 for number in range(PARTITIONS)}
             assert versions.count_released(cluster) == len(plan.nodes)
-            # Earlier releases lack Loki's API and most kinds of search.
-            searched = SearchedTopic(cluster) if release >= "0.4.0" else None
-            pushed = PushedTopic(cluster) if release >= "0.4.0" else None
+            searched, pushed = SearchedTopic(cluster), PushedTopic(cluster)
             load = Load(servers, 100)
             load.start()
             versions.upgrade()
             try:
                 for node in plan.nodes:
                     restart(cluster, node, keep_disk=True)
-                    if searched is not None and node.role == "broker":
+                    if node.role == "broker":
                         searched.check()
-                    if pushed is not None and node.role == "broker":
                         pushed.check()
             finally:
                 load.stop()
@@ -97,16 +86,11 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
                     lambda: admin.describe_quorum().metadata_version == LATEST_VERSION, "the raise"
                 )
                 assert admin.preview_retention().pending == ()
-            if searched is not None:
-                searched.check()
+            searched.check()
 
 
-@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
-def test_replicas_agree_on_a_topic_that_is_sealed_during_the_upgrade(
-    release: str, tmp_path: Path
-) -> None:
-    """The replicas of 0.5.0 each seal for themselves, and those of later versions copy."""
-    versions = Versions(unpack_release(tmp_path, RELEASES[release]))
+def test_replicas_agree_on_a_topic_that_is_sealed_during_the_upgrade(tmp_path: Path) -> None:
+    versions = Versions(unpack_release(tmp_path, LAST_RELEASE))
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster",

@@ -8,6 +8,7 @@ import pytest
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream_server.security.audit import SecurityAudit
 from tests.cluster.released import python, unpack_release
+from tests.releases import LAST_VERSION, RELEASES
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, request
 from tests.security.secured import acl, secured_cluster
@@ -75,18 +76,14 @@ def test_audit_mode_neither_hides_settings_nor_logs_a_lookup(tmp_path, monkeypat
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(
-    "commit",
-    ["f6c3630", "27fb9a8", "deac5b1e", "04c06ba85"],
-    ids=["0.1.0", "0.2.0", "0.3.0", "0.6.0"],
-)
-def test_a_released_sdk_reports_append_times_without_describe_configs(secured, tmp_path, commit):
-    secured.admin.metadata.CreateTopic(pb.CreateTopicRequest(name=commit, configs=SETTINGS))
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0", LAST_VERSION])
+def test_a_released_sdk_reports_append_times_without_describe_configs(secured, tmp_path, version):
+    secured.admin.metadata.CreateTopic(pb.CreateTopicRequest(name=version, configs=SETTINGS))
     secured.add_acls(
-        *(acl("ANONYMOUS", granted, f"topic:{commit}") for granted in ("READ", "WRITE"))
+        *(acl("ANONYMOUS", granted, f"topic:{version}") for granted in ("READ", "WRITE"))
     )
-    command = [*python(unpack_release(tmp_path, commit)), "-c", RELEASED_CLIENT]
-    printed = subprocess.check_output([*command, secured.addresses[0], commit], timeout=120)
+    command = [*python(unpack_release(tmp_path, RELEASES[version])), "-c", RELEASED_CLIENT]
+    printed = subprocess.check_output([*command, secured.addresses[0], version], timeout=120)
     reported_ms, stored_ms = json.loads(printed)
     assert reported_ms == stored_ms > 1
 

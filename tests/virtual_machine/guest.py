@@ -23,8 +23,6 @@ ADDRESS = "10.0.2.15"
 TIMEOUT_S = 900
 #: The oldest CPU that NumPy runs on. A library that assumes later instructions crashes here.
 OLDEST_CPU = "Westmere"
-#: The workers of 0.6.0 crash without the instructions of BMI1.
-CPU_FOR_LAST_RELEASE = "Westmere,+bmi1"
 _PACKAGES = ("linux-image-cloud-amd64", "systemd-sysv", "udev", "dbus", "openssh-server")
 _SETTINGS = {
     "/etc/hostname": "guest\n",

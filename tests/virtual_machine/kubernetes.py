@@ -15,7 +15,7 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.fakes.certificate_authority import Authority
 from tests.helm.control_plane import control_plane, kubectl
 from tests.virtual_machine.container_images import PAUSE_IMAGE, ImageArchive
-from tests.virtual_machine.guest import ADDRESS, CPU_FOR_LAST_RELEASE, TIMEOUT_S, Hardware, booted
+from tests.virtual_machine.guest import ADDRESS, OLDEST_CPU, TIMEOUT_S, Hardware, booted
 from tests.virtual_machine.root_folder import RootFolder
 from tests.waiting import wait_until
 
@@ -84,7 +84,7 @@ def running_cluster(root: RootFolder, images: ImageArchive, folder: Path) -> Ite
         images.save(root / f"{_FOLDER}/images.tar")
         api = urlsplit(json.loads(settings)["clusters"][0]["cluster"]["server"]).netloc
         tunnels = ["-R", f"{api}:{api}", "-L", f"{_NODE}:{port}:{_NODE}:{port}"]
-        with booted(root, folder, Hardware(CPU_FOR_LAST_RELEASE, memory_gb=8), tunnels) as guest:
+        with booted(root, folder, Hardware(OLDEST_CPU, memory_gb=8), tunnels) as guest:
             guest.run(_START)
             wait_until(
                 lambda: "Ready" in kubectl(kubeconfig, "get", "nodes").split(),

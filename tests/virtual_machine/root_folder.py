@@ -9,8 +9,6 @@ from pathlib import Path
 
 from tests.repository import ROOT
 
-#: The commit of 0.6.0.
-LAST_RELEASE = "04c06ba85"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The variables with which apt and pip reach the host's packages.
 _INHERITED = re.compile("PIP_INDEX_URL|https?_proxy|no_proxy", re.IGNORECASE)

@@ -34,10 +34,10 @@ def maintenance(task: str) -> list[str]:
     return [code for code in re.findall("`(.*?)`", row) if " " in code]
 
 
-def install(root: RootFolder, commit: str, script: str = "") -> None:
-    """Install Millstream from a clone at that commit, by default with the page's commands."""
+def install(root: RootFolder, commit: str) -> None:
+    """Install Millstream from a clone at that commit, with the page's commands."""
     clone(commit, root / CLONE)
-    root.run(f"apt-get update; apt-get install -y git\n{script or ''.join(_INSTALL)}", CLONE)
+    root.run(f"apt-get update; apt-get install -y git\n{''.join(_INSTALL)}", CLONE)
     root.write("/etc/hosts", f"127.0.0.1 localhost guest\n{ADDRESS} {HOST}\n")
     (root / LOG_FILE).parent.mkdir()
 

@@ -16,12 +16,13 @@ from tests.cluster.kubelet import hungry_worker
 from tests.cluster.machines.one_server import section
 from tests.cluster.manual import examples
 from tests.helm.rendering import NAMESPACE
+from tests.releases import LAST_RELEASE
 from tests.repository import ROOT
 from tests.virtual_machine import writes
 from tests.virtual_machine.container_images import ImageArchive
 from tests.virtual_machine.guest import TIMEOUT_S
 from tests.virtual_machine.kubernetes import running_cluster
-from tests.virtual_machine.root_folder import LAST_RELEASE, RootFolder, clone, run
+from tests.virtual_machine.root_folder import RootFolder, clone, run
 
 PAGE = examples(ROOT / "docs/operating/kubernetes.md")
 _, INSTALL, CHECK_HEALTH = section("Kubernetes", PAGE)[0].code.splitlines()
