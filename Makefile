@@ -139,6 +139,10 @@ generate/screenshots: setup ## Take the manual's screenshots of the console, or 
 generate/release-protos: setup ## Save the protos of a release, which `make check` compares later versions with
 	@$(BIN)/buf build --exclude-source-info --output tools/checks/released_protos.binpb
 
+generate/release-manual: setup ## Save the pages of the last release, whose examples later versions must run
+	@git archive --output tests/compatibility/released_manual.tgz \
+	  "$$($(BIN)/python -c 'import tests.releases as r; print(r.LAST_RELEASE)')" README.md 'docs/*.md' 'client_sdk/*/README.md'
+
 # The names of `make test`
 
 # One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on

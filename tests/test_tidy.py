@@ -9,6 +9,8 @@ from pathlib import Path
 
 import grimp
 
+from tests.cluster.manual import sections
+
 ROOT = Path(__file__).resolve().parent.parent
 TOP_LEVEL = {
     "protos",
@@ -59,8 +61,9 @@ IMPORT_ROOTS = (
 # The top of a tool holds both its entry point and the modules that its packages share.
 ROOTS_WITH_PACKAGE_CIRCLES = {"tools"}
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)
-LINK = re.compile(r"\]\(([^():\s]+)\)")
-PAGE_NAME = re.compile(r"(?<![\w/.:-])[\w/.-]*\w\.md\b(?:#[\w-]+)?")
+LINK = re.compile(r'\]\(([^():\s]+)(?:\s+"[^"]*")?\)')
+# A path with a wildcard or a placeholder is no name.
+PAGE_NAME = re.compile(r"(?<![\w/.:*}-])[\w/.-]*\w\.md\b(?:#[\w-]+)?")
 
 
 def tracked() -> list[Path]:
@@ -110,9 +113,7 @@ def test_no_file_holds_a_path_of_one_machine_or_unfinished_work() -> None:
 
 def anchors(page: Path) -> set[str]:
     """The headings of a page as links name them."""
-    text = CODE_BLOCK.sub("", page.read_text(encoding="utf-8"))
-    titles = re.findall(r"^#+ (.+)$", text, re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+    return {anchor for anchor, _, _ in sections(page.read_text(encoding="utf-8"))}
 
 
 def dead_references(path: Path, text: str) -> list[str]:
@@ -150,8 +151,7 @@ def test_every_page_and_heading_that_a_file_names_exists() -> None:
     dead = [
         f"{path}: {reference}"
         for path in FILES
-        # Dashboards are JSON, and released surfaces name the pages of their own time.
-        if path.suffix not in BINARY_OR_GENERATED - {".json"} and "released" not in path.parts
+        if path.suffix not in BINARY_OR_GENERATED - {".json"}  # Dashboards are JSON.
         for reference in dead_references(path, "\n".join(lines(path)))
     ]
     assert not dead, "\n".join(dead)

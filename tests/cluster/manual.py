@@ -16,13 +16,17 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cache
+from itertools import zip_longest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 # The address in the manual. Tests replace it with the address of their node.
 ADDRESS = "127.0.0.1:9092"
 TIMEOUT_S = 60.0
+
+#: The text of each page of one version, by its path in the repository.
+type Manual = Mapping[str, str]
 
 _PART = re.compile(r"^#+ ([^\n]*)$|^( *)```(\w+)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 _DEFINITION = re.compile(r"^\w+\(\) \{.*?^\}$|^export [^\n]*", re.DOTALL | re.MULTILINE)
@@ -68,12 +72,33 @@ class Example:
         return named[1] if named and self.language == "python" else None
 
 
+@cache
+def current_manual() -> Manual:
+    """Return the pages of this tree, including the READMEs of the SDKs."""
+    pages = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("client_sdk/*/README.md")]
+    return {str(page.relative_to(ROOT)): page.read_text(encoding="utf-8") for page in pages}
+
+
+def sections(content: str) -> Iterator[tuple[str, str, str]]:
+    """Yield the anchor, the heading line and the text of each section of a page. A section ends at
+    the next heading of any level."""
+    headings = [part for part in _PART.finditer(content) if part[1]]
+    for heading, following in zip_longest(headings, headings[1:]):
+        end = following.start() if following else None
+        anchor = re.sub(r"[^\w -]", "", heading[1].lower()).replace(" ", "-")
+        yield anchor, heading[0], content[heading.end() : end]
+
+
 def examples(page: Path) -> list[Example]:
-    """Everything on a page that can be run, in order."""
-    name = str(page.relative_to(ROOT))
+    """Everything on a page of this tree that can be run, in order."""
+    return examples_of(current_manual(), str(page.relative_to(ROOT)))
+
+
+def examples_of(manual: Manual, name: str) -> list[Example]:
+    """Everything on a page of a manual that can be run, in order."""
     found: list[Example] = []
     heading = ""
-    content = page.read_text(encoding="utf-8")
+    content = manual[name]
     for part in _PART.finditer(content):
         title, indent, language, text = part.groups("")
         heading = title or heading

@@ -21,15 +21,15 @@ from millstream import Admin, NewTopic
 from millstream.testing import Cluster
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
-from tests.cluster.manual import ADDRESS, ROOT, TIMEOUT_S, examples
+from tests.cluster.manual import ADDRESS, TIMEOUT_S, current_manual, examples_of
 from tests.fakes.interfaces import ports_in_a_row
 from tests.programs import installed
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-RECIPES = examples(ROOT / "docs/logs/python-frameworks.md")
-REQUESTS_PAGE = ROOT / "docs/logs/requests.md"
+RECIPES_PAGE = "docs/logs/python-frameworks.md"
+REQUESTS_PAGE = "docs/logs/requests.md"
 EPOCH = datetime.fromisoformat("1970-01-01T00:00Z")
 SCRIPTS = {"dictConfig": "billing", "structlog": "cart", "loguru": "mailer"}
 DJANGO_PROJECT = {
@@ -171,7 +171,8 @@ def status_of(port, path):
 class Project:
     """A folder in which a reader follows the recipes."""
 
-    def __init__(self, folder, address, port):
+    def __init__(self, folder, address, port, manual=None):
+        self.manual = manual or current_manual()
         self.folder, self.address, self._port = folder, address, port
         self._since_ms = time.time_ns() // 1_000_000
         unrelated = ("OTEL", "DJANGO", "CELERY", "GUNICORN", "UVICORN")
@@ -191,7 +192,8 @@ class Project:
 
     def follow(self, heading):
         """Save the file of a recipe, and return its command."""
-        file, command = (one.code for one in RECIPES if one.heading == heading)
+        recipes = examples_of(self.manual, RECIPES_PAGE)
+        file, command = (one.code for one in recipes if one.heading == heading)
         assert ADDRESS in file
         self.add({file.splitlines()[0].removeprefix("# "): file.replace(ADDRESS, self.address)})
         return command.strip().replace("8000", str(self._port))
@@ -244,7 +246,7 @@ class Project:
     @contextmanager
     def behind_nginx(self):
         """Run nginx with the configuration of the page on requests, and yield its port."""
-        block = re.search(r"```nginx\n(.*?)```", REQUESTS_PAGE.read_text(), re.DOTALL)[1]
+        block = re.search(r"```nginx\n(.*?)```", self.manual[REQUESTS_PAGE], re.DOTALL)[1]
         with ports_in_a_row(1) as port:
             block = block.replace(":8000", f":{self._port}").replace("/var/log/nginx/", "")
             block = block.replace("listen 80;", f"listen 127.0.0.1:{port};")
@@ -294,9 +296,9 @@ def cluster():
 
 
 @pytest.fixture
-def project(cluster, tmp_path):
+def project(cluster, manual, tmp_path):
     with ports_in_a_row(1) as port:
-        yield Project(tmp_path, cluster.bootstrap_servers, port)
+        yield Project(tmp_path, cluster.bootstrap_servers, port, manual)
 
 
 def messages(lines, logger):
@@ -319,7 +321,8 @@ def assert_has_the_access_log(lines, logger):
 
 def test_every_recipe_has_a_test():
     frameworks = {"Django", "FastAPI and uvicorn", "gunicorn", "Celery"}
-    assert {one.heading for one in RECIPES} == {*SCRIPTS, *frameworks}
+    recipes = examples_of(current_manual(), RECIPES_PAGE)
+    assert {one.heading for one in recipes} == {*SCRIPTS, *frameworks}
 
 
 @pytest.fixture(scope="module")
@@ -445,7 +448,7 @@ def test_a_celery_process_that_is_replaced_delivers_its_last_lines(project, cele
 def test_a_request_id_connects_nginx_the_application_and_the_database(project, framework):
     project.add({**DJANGO_PROJECT, "statement_log.py": STATEMENT_LOG})
     command = project.follow(framework)
-    *files, commands = (example.code for example in examples(REQUESTS_PAGE))
+    *files, commands = (example.code for example in examples_of(project.manual, REQUESTS_PAGE))
     project.add({file.splitlines()[0].removeprefix("# "): file for file in files})
     project.add(STOCK_PAGES[framework])
     with project.running(command) as process:

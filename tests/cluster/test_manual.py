@@ -1,4 +1,5 @@
-"""Every command of the manual is run, and prints what the manual says.
+"""Every command of the manual is run, and prints what the manual says. So are those of the last
+release's manual.
 
 test_operating_manual.py runs the pages in docs/operating.
 """
@@ -13,10 +14,12 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examples
+from tests.cluster.manual import SETTINGS, Example, Manual, Terminal, current_manual, examples_of
+from tests.compatibility.released_manual import released_manual
 from tests.fakes.interfaces import ports_in_a_row
 from tests.fakes.webhook import Webhook
 from tests.programs import skip_or_fail
+from tests.suites import cases
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -46,6 +49,16 @@ RUN_ELSEWHERE = {
     "docs/programs/celery.md": "celery_workers/test_guide.py",
     "docs/programs/kafka-frameworks.md": "make campaign NAME=ecosystem",
 }
+# The pages of the last release that run for every change. They have most of the Python programs.
+RELEASED_PAGES_IN_CI = [
+    README,
+    QUICK_START,
+    "docs/logs/python.md",
+    "docs/programs/python.md",
+    "docs/programs/queues.md",
+    "docs/programs/transactions.md",
+    "docs/programs/typed-events.md",
+]
 # The programs that pip does not install.
 PROGRAMS = re.compile(r"\b(curl|ghz|grpcurl|jq|kcat|logger|perl) ")
 UP = Example("", "", "console", "millstream up\n", "Millstream is up at 127.0.0.1:9092,…\n")
@@ -84,25 +97,28 @@ def terminal(tmp_path: Path, port: int, webhook: Webhook) -> Iterator[Terminal]:
     made.close()
 
 
-def pages_for_one_node() -> list[str]:
+def pages_for_one_node(manual: Manual) -> list[str]:
     return sorted(
         {
             example.page
-            for page in PAGES
-            if page.parent.name != "operating"
-            for example in examples(page)
+            for page in manual
+            if not page.startswith(("docs/operating/", "client_sdk/"))
+            for example in examples_of(manual, page)
             if is_run(example) and example.language not in SETTINGS
         }
         - RUN_ELSEWHERE.keys()
     )
 
 
-def follow(page: str, terminal: Terminal) -> dict[str, str]:
+def follow(manual: Manual, page: str, terminal: Terminal) -> dict[str, str]:
     """Run a page's examples, and return the last output of each, by its code."""
-    found = [example for example in examples(ROOT / page) if is_run(example)]
+    found = [example for example in examples_of(manual, page) if is_run(example)]
     needed = {name for example in found for name in PROGRAMS.findall(example.code)}
     if missing := sorted(name for name in needed if not shutil.which(name)):
         skip_or_fail(f"{page} needs {', '.join(missing)}")
+    is_traced = any("opentelemetry-instrument" in example.code for example in found)
+    if is_traced and not find_spec("opentelemetry.distro"):
+        skip_or_fail(f"{page} needs opentelemetry-distro")
     if not any(example.code.startswith("millstream up") for example in found):
         terminal.start(UP)
     return {example.code.strip(): terminal.check(example) for example in found}
@@ -125,15 +141,26 @@ def position(output: str) -> tuple[str, int, int]:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("page", pages_for_one_node())
+@pytest.mark.parametrize("page", pages_for_one_node(current_manual()))
 def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
-    follow(page, terminal)
+    follow(current_manual(), page, terminal)
+
+
+@pytest.mark.parametrize(
+    "page",
+    cases(
+        [README, QUICK_START, TUTORIAL, *pages_for_one_node(released_manual())],
+        default=RELEASED_PAGES_IN_CI,
+    ),
+)
+def test_a_page_of_the_last_release_still_runs(page: str, terminal: Terminal) -> None:
+    """If it fails, fix the code. Only where users gain, name the section in an upgrade step, as
+    CONTRIBUTING.md#compatibility describes."""
+    follow(released_manual(), page, terminal)
 
 
 def test_the_readme_finds_the_stuck_order_its_trace_and_an_error(terminal: Terminal) -> None:
-    if not find_spec("opentelemetry.distro"):
-        skip_or_fail("opentelemetry-distro is not installed")
-    printed = follow(README, terminal)
+    printed = follow(current_manual(), README, terminal)
 
     assert position(printed["millstream group describe billing"]) == ("orders", 0, 1)
     (order,) = documents(printed["millstream search orders items=0"])
@@ -148,7 +175,7 @@ def test_the_readme_finds_the_stuck_order_its_trace_and_an_error(terminal: Termi
 
 
 def test_the_quick_start_finds_its_order_its_line_and_a_trace(terminal: Terminal) -> None:
-    printed = follow(QUICK_START, terminal)
+    printed = follow(current_manual(), QUICK_START, terminal)
 
     (order,) = documents(printed["millstream search shop.orders customer.country=IS"])
     assert order["decodedValue"]["id"] == 1
@@ -166,7 +193,7 @@ def test_the_quick_start_finds_its_order_its_line_and_a_trace(terminal: Terminal
 def test_the_tutorial_finds_the_poison_order_and_ends_with_a_notification(
     terminal: Terminal, webhook: Webhook
 ) -> None:
-    printed = follow(TUTORIAL, terminal)
+    printed = follow(current_manual(), TUTORIAL, terminal)
 
     (order,) = documents(printed["millstream search orders 'total>60'"])
     assert order["decodedValue"]["id"] == 1

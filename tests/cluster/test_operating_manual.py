@@ -1,4 +1,4 @@
-"""The commands of docs/operating run, and print what the pages show."""
+"""The commands of docs/operating run, and print what the pages show, also the last release's."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.manual import SETTINGS, Example, Terminal, examples
+from tests.cluster.manual import SETTINGS, Example, Manual, Terminal, current_manual, examples_of
 from tests.fakes.interfaces import ports_in_a_row
 from tests.programs import installed
 from tests.repository import ROOT
@@ -41,11 +41,11 @@ ELSEWHERE = {
 }
 
 
-def runnable(*pages: str) -> list[Example]:
+def runnable(manual: Manual, *pages: str) -> list[Example]:
     return [
         example
         for page in pages
-        for example in examples(FOLDER / f"{page}.md")
+        for example in examples_of(manual, f"docs/operating/{page}.md")
         if ELSEWHERE.keys().isdisjoint((page, example.heading))
         and not example.code.startswith(("docker ", "kubectl "))
     ]
@@ -64,8 +64,8 @@ def terminal(tmp_path: Path) -> Iterator[Terminal]:
 
 
 @pytest.mark.full
-def test_logs_are_kept_for_90_days(terminal: Terminal) -> None:
-    for example in runnable("retention"):
+def test_logs_are_kept_for_90_days(manual: Manual, terminal: Terminal) -> None:
+    for example in runnable(manual, "retention"):
         terminal.check(example)
     terminal.check(typed("millstream topic create other"))
     terminal.check(
@@ -74,30 +74,30 @@ def test_logs_are_kept_for_90_days(terminal: Terminal) -> None:
 
 
 @pytest.mark.full
-def test_logs_are_archived_for_a_year(terminal: Terminal) -> None:
-    for example in runnable("archive"):
+def test_logs_are_archived_for_a_year(manual: Manual, terminal: Terminal) -> None:
+    for example in runnable(manual, "archive"):
         terminal.check(example)
 
 
 @pytest.mark.full
-def test_a_leaked_password_is_erased(terminal: Terminal) -> None:
+def test_a_leaked_password_is_erased(manual: Manual, terminal: Terminal) -> None:
     terminal.check(typed("millstream up -X log.seal.niceness=0"))
-    for example in runnable("erasing"):
+    for example in runnable(manual, "erasing"):
         terminal.check(example)
 
 
 @pytest.mark.full
 def test_a_secured_node_receives_logs_from_a_token_and_shows_them_to_a_user(
-    terminal: Terminal,
+    manual: Manual, terminal: Terminal
 ) -> None:
-    for example in runnable(*SECURED_PAGES):
+    for example in runnable(manual, *SECURED_PAGES):
         terminal.check(example)
     as_alice = "MILLSTREAM_CONFIG=alice.properties MILLSTREAM_PASSWORD=$(cat alice.password)"
     terminal.check(typed(f"{as_alice} millstream search logs.shop tea | grep 'Out of tea'"))
 
 
 @pytest.mark.full
-def test_a_cluster_is_checked_changed_and_exported(terminal: Terminal) -> None:
+def test_a_cluster_is_checked_changed_and_exported(manual: Manual, terminal: Terminal) -> None:
     installed("zstd", "zstd")
     for command in (
         f"millstream up --brokers {BROKERS}",
@@ -106,7 +106,7 @@ def test_a_cluster_is_checked_changed_and_exported(terminal: Terminal) -> None:
         "millstream cluster health --wait",
     ):
         terminal.check(typed(command))
-    for example in runnable(*CLUSTER_PAGES):
+    for example in runnable(manual, *CLUSTER_PAGES):
         if "group describe readers" in example.code:
             terminal.check(typed("millstream consume orders -g readers -o start -n 1"))
         code = example.code.replace("decommission", "decommission --yes")
@@ -137,4 +137,5 @@ def test_no_other_operating_page_has_commands_to_run() -> None:
         *SECURED_PAGES,
         *CLUSTER_PAGES,
     }
-    assert [str(example) for example in runnable(*others) if example.language not in SETTINGS] == []
+    found = runnable(current_manual(), *others)
+    assert [str(example) for example in found if example.language not in SETTINGS] == []

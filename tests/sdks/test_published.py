@@ -15,6 +15,11 @@ from tests.sdks.driver import decoded
 from tests.sdks.languages import LANGUAGES, build
 
 _BLOCK = re.compile(r"(.*?)^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+_JAVA_VERSION = re.compile(r"<artifactId>millstream</artifactId>\s*<version>[^<]+")
+
+
+def _java_version():
+    return _JAVA_VERSION.search((ROOT / "client_sdk/java/pom.xml").read_text())[0]
 
 
 def copy_sources(target, *folders):
@@ -28,11 +33,13 @@ def copy_sources(target, *folders):
 @pytest.mark.full
 # The first steps in Python are in the manual, which tests/cluster/test_manual.py runs.
 @pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)
-def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_path):
+def test_the_readme_leads_to_a_first_record(language, manual, millstream_cluster, tmp_path):
     clone, project = tmp_path / "clone", tmp_path / "project"
     copy_sources(clone, "protos", f"client_sdk/{language}")
     project.mkdir()
-    readme = (clone / "client_sdk" / language / "README.md").read_text()
+    readme = manual[f"client_sdk/{language}/README.md"]
+    # A released page depends on the Java SDK of its own version.
+    readme = _JAVA_VERSION.sub(_java_version(), readme)
     readme = readme.replace("127.0.0.1:9092", millstream_cluster.bootstrap_servers)
     section = readme.partition("## First record\n")[2].partition("\n## ")[0]
     *steps, (_, last_kind, expected) = _BLOCK.findall(section)
