@@ -34,6 +34,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 17 (release 0.7.0) adds masks that pass binary records, the sources of dead-letter topics,
   the fences of partitions that were reset, alert rules on consumers and health, the schema
   registry, and batches of topic writes, whose results request sessions store.
+- Version 18 (release 0.8.0) adds topics whose keys follow murmur2, and the setting
+  ``key.partitioner``.
 """
 
 from collections.abc import Mapping
@@ -114,8 +116,10 @@ KEPT_DEAD_LETTERS_VERSION = 17
 SCHEMAS_VERSION = 17
 #: The version from which every leader can name the folders of an exception's frames.
 FRAME_FOLDERS_VERSION = 17
+#: The version from which every broker follows the hash of a topic's keys.
+KEY_HASH_VERSION = 18
 #: The highest version that this software supports.
-LATEST_VERSION = 17
+LATEST_VERSION = 18
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {

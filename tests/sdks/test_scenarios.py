@@ -80,13 +80,6 @@ def test_reads_the_test_vectors_in_each_codec(stage):
     ]
 
 
-def test_sends_the_same_key_to_the_same_partition(stage):
-    topic = stage.topic(7)
-    keys = [*numbers(50), "schlüssel".encode(), b"\xff" * 300]
-    results = stage.driver().producer().deliver(record(topic, b"", key) for key in keys)
-    assert [one["partition"] for one in results] == [crc32(key) % 7 for key in keys]
-
-
 def test_stores_each_record_once_when_responses_are_lost(stage, relay):
     topic, answers = stage.topic(), itertools.count()
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec import Struct, field
 
+from millstream_metadata.topics.key_hash import MURMUR2
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -29,6 +30,8 @@ class ClusterDefaults(Struct, frozen=True):
     auto_create_topics: bool = False
     # The same for log topics only (auto.create.log.topics.enable).
     auto_create_log_topics: bool = False
+    # The hash of a new topic's keys (default.key.partitioner).
+    key_partitioner: str = MURMUR2
     # Topic configuration for topics that do not set their own.
     topic_configs: Mapping[str, str] = field(default_factory=dict)
     # Whether archive.url is set. Topics may be created before a broker binds the cluster to it.

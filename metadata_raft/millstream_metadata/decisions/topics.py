@@ -28,6 +28,7 @@ from millstream_metadata.image import (
     TopicState,
 )
 from millstream_metadata.metadata_version import (
+    KEY_HASH_VERSION,
     check_backups_allowed,
     check_queues_allowed,
     check_transactions_allowed,
@@ -40,6 +41,7 @@ from millstream_metadata.partitions.placement import (
 from millstream_metadata.partitions.redundancy import automatic_factor
 from millstream_metadata.topics import (
     dead_letter_sources,
+    key_hash,
     queue_retention,
     required_schemas,
     search_mode,
@@ -108,6 +110,7 @@ def create_topic(
         defaults,
         chosen,
         load,
+        default_hash=_default_hash(image, defaults),
     )
     reply = pb.ExecuteResponse()
     topic = reply.create_topic.topic
@@ -115,6 +118,7 @@ def create_topic(
     if body.validate_only:
         topic.topic_id = b""
         topic.configs.update(as_set(command.configs))
+        topic.key_partitioner = key_hash.partitioner_of(command.configs)
         _plan(image, topic, 0, command.assignments)
         return Decision(reply)
     return Decision(reply, _creation(image, command))
@@ -191,10 +195,7 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
         raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {body.topic!r} does not exist")
     _refuse_internal(topic, "configured")
     configs = topic_config.altered(topic.configs, body.set, body.unset, defaults.topic_configs)
-    queue_retention.check_settings(configs, image.metadata_version)
-    dead_letter_sources.check_settings(configs, image.metadata_version)
-    required_schemas.check_settings(configs, image.metadata_version)
-    search_mode.check_settings(configs, image.metadata_version)
+    _check_settings(configs, image.metadata_version)
     if image.archive.has_segments(topic.topic_id, len(topic.partitions)):
         tiering.check_keeps_archive(topic.configs, configs)
     if _has_archive(image, defaults):
@@ -205,6 +206,20 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
     if body.validate_only or configs == topic.configs:
         return Decision(reply)
     return Decision(reply, (command,))
+
+
+def _check_settings(stored: Mapping[str, str], metadata_version: int) -> None:
+    queue_retention.check_settings(stored, metadata_version)
+    dead_letter_sources.check_settings(stored, metadata_version)
+    required_schemas.check_settings(stored, metadata_version)
+    search_mode.check_settings(stored, metadata_version)
+    key_hash.check_settings(stored, metadata_version)
+
+
+def _default_hash(image: Image, defaults: ClusterDefaults) -> str:
+    """Return the hash of a new topic. Brokers of version 0.7.0 would apply CRC-32 to any topic."""
+    is_known = image.metadata_version >= KEY_HASH_VERSION
+    return defaults.key_partitioner if is_known else key_hash.CRC32
 
 
 def _has_archive(image: Image, defaults: ClusterDefaults) -> bool:
@@ -323,7 +338,16 @@ def create_restored_topic(
         check_restorable(image, body)
     factor = min(body.replication_factor, _broker_count(image)) or 1
     configs = dict(as_set(body.configs))
-    command = _addition(image, body.name, topic_id, body.partition_count, factor, configs, defaults)
+    command = _addition(
+        image,
+        body.name,
+        topic_id,
+        body.partition_count,
+        factor,
+        configs,
+        defaults,
+        default_hash=key_hash.hash_of(body.configs),
+    )
     command.internal = body.internal
     if ORIGINAL_TIMESTAMP_TYPE in body.configs:
         command.configs[ORIGINAL_TIMESTAMP_TYPE] = body.configs[ORIGINAL_TIMESTAMP_TYPE]
@@ -405,7 +429,14 @@ def auto_create_topic(
     is_log_topic = body.is_log_topic or defaults.is_log_topic(body.name)
     configs = _new_configs(image, {}, defaults, is_log_topic=is_log_topic)
     command = _addition(
-        image, body.name, topic_id, defaults.partition_count, factor, configs, defaults
+        image,
+        body.name,
+        topic_id,
+        defaults.partition_count,
+        factor,
+        configs,
+        defaults,
+        default_hash=_default_hash(image, defaults),
     )
     return Decision(pb.ExecuteResponse(), _creation(image, command))
 
@@ -465,14 +496,13 @@ def _addition(
     defaults: ClusterDefaults,
     chosen: _Chosen = None,
     load: ClusterLoad | None = None,
+    *,
+    default_hash: str = key_hash.CRC32,
 ) -> command_pb.AddTopic:
     load = load or ClusterLoad(image)
     _check_partition_count(load, partition_count, 0, defaults)
-    checked = topic_config.created(configs)
-    queue_retention.check_settings(checked, image.metadata_version)
-    dead_letter_sources.check_settings(checked, image.metadata_version)
-    required_schemas.check_settings(checked, image.metadata_version)
-    search_mode.check_settings(checked, image.metadata_version)
+    checked = key_hash.with_hash(topic_config.created(configs), default_hash)
+    _check_settings(checked, image.metadata_version)
     min_isr, flush_mode = _partition_settings(checked, factor, defaults)
     return command_pb.AddTopic(
         name=name,

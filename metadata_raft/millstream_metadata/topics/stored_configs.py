@@ -15,6 +15,8 @@ _EXACT = _INTERNAL + "exact."
 ORIGINAL_TIMESTAMP_TYPE = _INTERNAL + "original.message.timestamp.type"
 # "true" while the topic uses the archive, and "false" afterwards; see ``tiering.py``.
 TIERED = _INTERNAL + "tiered"
+# The hash of the topic's keys, unless it is CRC-32; see ``key_hash.py``.
+KEY_HASH = _INTERNAL + "key.partitioner"
 
 _RELEASED_LIMITS = {
     "max.message.bytes": (1024, 8 * 1024 * 1024),

@@ -18,6 +18,7 @@ from millstream_metadata.topics import tiering
 from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
 from millstream_metadata.topics.inert_configs import INERT_KEYS
+from millstream_metadata.topics.key_hash import KEY_PARTITIONER_KEY, hash_of, with_hash
 from millstream_metadata.topics.queue_retention import QUEUE_RETENTION_KEYS, protecting_queues
 from millstream_metadata.topics.required_schemas import REQUIRED_SCHEMA_KEYS, required_parts
 from millstream_metadata.topics.search_mode import SEARCH_MODE_KEY
@@ -218,6 +219,7 @@ TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType(
         for key in (
             *_KEYS,
             DEAD_LETTER_SOURCES_KEY,
+            KEY_PARTITIONER_KEY,
             *QUEUE_RETENTION_KEYS,
             *REQUIRED_SCHEMA_KEYS,
             SEARCH_MODE_KEY,
@@ -284,7 +286,7 @@ def altered(
         if name in changes:
             raise ServiceError(Reason.INVALID_CONFIG, f"{name} is both set and unset")
         configs.pop(name, None)
-    after = _checked_together(configs | changes)
+    after = with_hash(_checked_together(configs | changes), hash_of(stored))
     before_type = effective(stored, defaults)[_TIMESTAMP_TYPE]
     is_retyped = effective(after, defaults)[_TIMESTAMP_TYPE] != before_type
     if is_retyped or ORIGINAL_TIMESTAMP_TYPE in stored:
@@ -424,6 +426,7 @@ def effective(
         for name, key in TOPIC_CONFIG_KEYS.items()
         if name in own or not _may_be_inert(key) or (is_tiered and name in TIERING_KEYS)
     }
+    values[KEY_PARTITIONER_KEY.name] = hash_of(configs)
     if MIN_INSYNC_REPLICAS not in configs:
         values[MIN_INSYNC_REPLICAS] = str(min_insync_replicas({}, defaults, replication_factor))
     # The internal topics are compacted, so this also excludes them.

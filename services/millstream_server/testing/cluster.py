@@ -122,9 +122,9 @@ class Cluster:
                 self._start(node_id, "broker", {"controller.quorum.voters": voters})
         for node in self._nodes.values():
             node.wait_ready()
-        if self._configs[1].all_listeners[1:]:
-            for node in self._nodes.values():
-                node.wait_for_listeners()
+        # A topic that is created before the version is raised would get another hash.
+        for node in self._nodes.values():
+            node.wait_for_metadata_version()
 
     def _start(self, node_id: int, roles: str, more: Mapping[str, Any] | None = None) -> NodeThread:
         first, *others = parse_entries(self._config.get("listeners") or "127.0.0.1:0")

@@ -97,8 +97,8 @@ class NodeThread:
         """Wait until the node is ready."""
         self._run(self._node.become_ready())
 
-    def wait_for_listeners(self) -> None:
-        """Wait until the cluster has stored the node's named listeners."""
+    def wait_for_metadata_version(self) -> None:
+        """Wait until the cluster has raised its version, and stored the node's named listeners."""
         self._run(self._node.wait_for_metadata_version())
 
     def current_image(self) -> Image:

@@ -8,11 +8,12 @@ from functools import partial
 from itertools import count
 from random import Random
 from typing import Any
-from zlib import crc32
 
 import grpc
 
+from millstream.record.key_hashes import TOPIC_PARTITIONERS
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
+from millstream_metadata.topics.key_hash import partitioner_of
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
 from tests.checker.history import History, Outcome
 from tests.simulation.world.channel import SimChannel
@@ -57,6 +58,15 @@ class Pushers:
         """True once all senders have had their last response."""
         return all(task.done() for task in self._tasks)
 
+    async def _partition_of(self, key: bytes) -> int | None:
+        """The topic's hash depends on the metadata version at which it was created."""
+        while True:
+            for broker in self._world.brokers:
+                if broker.serves and (topic := broker.view.image.topic(self._topic.name)):
+                    partitioner = TOPIC_PARTITIONERS[partitioner_of(topic.configs)]
+                    return partitioner(key, self._topic.partitions)
+            await asyncio.sleep(_PAUSE_S)
+
     async def _send(self, sender: str, address: str) -> None:
         world, history, random = self._world, self._history, self._process.random
         channel = SimChannel(world.network, self._process, address)
@@ -66,7 +76,7 @@ class Pushers:
             response_deserializer=PushStreamsResponse.FromString,
         )
         labels = StreamLabels.of(((SENDER_LABEL, sender),))
-        key = self._topic.name, crc32(labels.partition_key) % self._topic.partitions
+        key = self._topic.name, await self._partition_of(labels.partition_key)
         durability = "REPLICATED_DISK" if self._topic.fsync else "REPLICATED_MEMORY"
         numbers = count()
         # A failed push may still be stored after later ones, so it ends the sender's sequence.

@@ -261,11 +261,11 @@ class ProducerConfig(ClientConfig):
         120_000, "Fail a record that is not acknowledged within this time.", minimum=1
     )
     partitioner: str = key(
-        "consistent_random",
-        "How keys map to partitions: CRC-32 as in librdkafka, or murmur2 as in Kafka's Java "
-        "client. Records without a key go to one partition until its batch is full, and then to "
-        "another.",
-        choices=("consistent_random", "murmur2_random"),
+        "topic",
+        "How keys map to partitions: as each topic's key.partitioner specifies, by CRC-32 as in "
+        "librdkafka, or by murmur2 as in Kafka's Java client. Records without a key go to one "
+        "partition until its batch is full, and then to another.",
+        choices=("topic", "consistent_random", "murmur2_random"),
     )
     transactional_id: str = key(
         "",

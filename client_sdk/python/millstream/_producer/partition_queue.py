@@ -118,12 +118,13 @@ class TopicQueues:
         return len(self.partitions), self.info.key_partitioner
 
     def update(self, info: TopicInfo) -> bool:
-        """Apply newer metadata, and return True if the number of partitions has changed.
+        """Apply newer metadata, and return True if keys now map to other partitions.
 
-        As in Kafka, this changes the partitions of keys. Only a restore reduces the number.
+        Only a restore reduces the number of partitions.
         """
+        layout = self.key_layout
         self.info = info
         start, count = len(self.partitions), len(info.partitions)
         added = [PartitionQueue(self, n) for n in range(start, count)]
         self.partitions = self.partitions[:count] + added
-        return count != start
+        return self.key_layout != layout

@@ -323,7 +323,8 @@ class Producer:
     """A producer with the API of ``confluent_kafka.Producer``."""
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
-        self._settings = _settings_of(config, more)
+        # librdkafka's default, so that a program's keys keep their partitions.
+        self._settings = {"partitioner": "consistent_random", **_settings_of(config, more)}
         self._on_delivery: OnDelivery | None = self._settings.pop("on_delivery", None)
         # By thread: the first exception of a delivery callback that has not been raised yet.
         self._callback_errors: dict[int, Exception] = {}

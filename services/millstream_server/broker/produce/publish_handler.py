@@ -8,12 +8,13 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from random import Random
 from typing import cast
-from zlib import crc32
 
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import RecordHeaders
+from millstream.record.key_hashes import TOPIC_PARTITIONERS
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
+from millstream_metadata.topics.key_hash import partitioner_of
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.rejected_records import RejectedRecordsError, rejected_indexes
 from millstream_server.broker.forwarding.peers import Peers
@@ -137,9 +138,11 @@ class PublishHandler:
         return await self._find_or_create(name, caller)
 
     def partition_for(self, topic: TopicState, key: bytes | None) -> int:
-        """Return the partition for a key, or a random partition if the key is null or empty."""
+        """Return the partition for a key, or a random one if the topic's hash leaves it free."""
         count = len(topic.partitions)
-        return crc32(key) % count if key else self._random.randrange(count)
+        partition_of = TOPIC_PARTITIONERS[partitioner_of(topic.configs)]
+        number = None if key is None else partition_of(key, count)
+        return self._random.randrange(count) if number is None else number
 
     async def _find_or_create(self, name: str, caller: Caller) -> TopicState:
         topic = self._routing.image.topic(name)
@@ -197,11 +200,13 @@ class PublishHandler:
             self._routing.partition(topic, request.partition)
             return {request.partition: list(range(len(request.records)))}
         keyless = self.partition_for(topic, None)
+        count = len(topic.partitions)
+        partition_of = TOPIC_PARTITIONERS[partitioner_of(topic.configs)]
         groups: dict[int, list[int]] = {}
         for index, record in enumerate(request.records[:]):
             key = key_of(record)
-            number = self.partition_for(topic, key) if key else keyless
-            groups.setdefault(number, []).append(index)
+            number = None if key is None else partition_of(key, count)
+            groups.setdefault(keyless if number is None else number, []).append(index)
         return groups
 
     async def _publish_some(

@@ -1,8 +1,9 @@
-"""Describes how much a lower retention deletes, and how much a topic grows if it is unsealed."""
+"""Describes the effects of new settings: deleted records, unsealed records and keys that move."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from millstream_metadata.topics import key_hash
 from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
@@ -27,13 +28,30 @@ class Effects(NamedTuple):
     deleted_amount: str = ""
     unsealing: str = ""
     missing_units: str = ""
+    moved_keys: str = ""
 
 
 def effects_of(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> Effects:
     """Estimate the effects of a valid change of a topic's settings."""
     amount = _amount_to_delete(admin, topic, changes)
     return Effects(
-        amount, _unsealing(admin, topic, changes), _missing_units(changes) if amount else ""
+        amount,
+        _unsealing(admin, topic, changes),
+        _missing_units(changes) if amount else "",
+        _moved_keys(admin, topic, changes),
+    )
+
+
+def _moved_keys(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
+    if not (wanted := (changes.get(key_hash.KEY_PARTITIONER_KEY.name) or "").strip()):
+        return ""
+    (info,) = admin.describe_topics([topic])
+    current = key_hash.NAMES.get(info.key_partitioner)
+    if wanted == current or len(info.partitions) == 1:
+        return ""
+    return (
+        f"the SDKs and brokers send most keys to other partitions with {wanted} than with "
+        f"{current}, and stored records stay where they are"
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
+from millstream_metadata.topics.key_hash import partitioner_of
 from millstream_metadata.topics.stored_configs import as_set
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.serving.listener_addresses import grpc_address, no_address
@@ -102,7 +103,7 @@ def topic_message(
         ],
         internal=topic.internal,
         configs=as_set(topic.configs),
-        key_partitioner=public.KEY_PARTITIONER_CRC32,
+        key_partitioner=partitioner_of(topic.configs),
     )
     hide_settings(message, access)
     return message

@@ -12,7 +12,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.config_key import ConfigKey
 from millstream_metadata.topics.inert_configs import INERT_KEYS
-from millstream_metadata.topics.stored_configs import TIERED, as_set
+from millstream_metadata.topics.stored_configs import KEY_HASH, TIERED, as_set
 from millstream_metadata.topics.tiering import UNTIERED_DEFAULTS
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.kafka.protocol.messages.describe_configs import (
@@ -67,8 +67,8 @@ def topic_entries(
     effective = partial(
         topic_config.effective, replication_factor=factor, is_log_topic=is_log_topic
     )
-    # A tiered topic has other defaults.
-    mark = {TIERED: configs[TIERED]} if TIERED in configs else {}
+    # A tiered topic has other defaults, and every topic keeps its own hash after a reset.
+    mark = {name: configs[name] for name in (TIERED, KEY_HASH) if name in configs}
     built_in, of_cluster, of_topic = (
         _INERT_DEFAULTS | effective(own, shared)
         for own, shared in ((mark, {}), (mark, defaults), (configs, defaults))

@@ -6,6 +6,7 @@ from operator import attrgetter
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import TopicState
+from millstream_metadata.topics import key_hash
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -76,6 +77,7 @@ class Topics:
         result.num_partitions = len(topic.partitions)
         result.replication_factor = len(topic.partitions[0].replica_ids)
         defaults = {**self._config.topic_configs, **self._retention.topic_configs}
+        configs = key_hash.with_hash(topic.configs, key_hash.NAMES[topic.key_partitioner])
         result.configs = [
             create.CreatableTopicConfigs(
                 name=entry.name,
@@ -84,7 +86,7 @@ class Topics:
                 config_source=entry.config_source,
             )
             for entry in topic_entries(
-                topic.configs,
+                configs,
                 defaults,
                 result.replication_factor,
                 is_log_topic=self._config.log_topics.includes(topic.name),

@@ -350,6 +350,12 @@ class NodeConfig(BaseModel):
     num_partitions: int = _key(
         "num.partitions", 1, "Default number of partitions of a new topic.", ge=1, le=10_000
     )
+    default_key_partitioner: Literal["murmur2", "crc32"] = _key(
+        "default.key.partitioner",
+        "murmur2",
+        "The key.partitioner of a new topic: murmur2 as in Kafka's Java client, or crc32 as in "
+        "librdkafka and in Millstream's SDKs before version 0.8.0. It changes no existing topic.",
+    )
     default_replication_factor: int = _key(
         "default.replication.factor",
         0,

@@ -178,6 +178,7 @@ def metadata_config(
             offsets_topic_partition_count=config.offsets_topic_num_partitions,
             auto_create_topics=config.auto_create_topics_enable,
             auto_create_log_topics=config.auto_create_log_topics_enable,
+            key_partitioner=config.default_key_partitioner,
             topic_configs=topic_configs(config),
             restores=bool(config.restore_from),
             has_archive=bool(config.archive_url),

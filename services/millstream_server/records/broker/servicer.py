@@ -190,7 +190,7 @@ class RecordServicer:
     ) -> Iterator[str]:
         if response.copy.key and response.partition != hashed_partition:
             yield (
-                f"The default partitioner sends this key to partition {hashed_partition}, so "
+                f"The topic's hash sends this key to partition {hashed_partition}, so "
                 "choose that partition if the key's newer records are there."
             )
         if response.copy.HasField("key") and is_compacted(target):

@@ -57,7 +57,7 @@ def alter_config(
     The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
     retention, the command estimates how much it deletes. If it makes a sealed topic compacted, the
     command estimates how much the topic grows. In a terminal, it asks before it deletes or unseals
-    records. Use `--dry-run` to see only the estimates.
+    records, or changes the hash of the keys. Use `--dry-run` to see only the estimates.
     """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
@@ -75,8 +75,8 @@ def alter_config(
 
 
 def confirm_effects(invocation: Invocation, by_topic: Mapping[str, Effects]) -> None:
-    """Ask before records are deleted or unsealed, unless a script runs the command. Raises
-    CommandError if the user declines."""
+    """Ask before records are deleted or unsealed, or keys move, unless a script runs the command.
+    Raises CommandError if the user declines."""
     for topic, effects in by_topic.items():
         _warn_of_missing_units(invocation, topic, effects)
     growth = "".join(
@@ -89,9 +89,16 @@ def confirm_effects(invocation: Invocation, by_topic: Mapping[str, Effects]) -> 
         for topic, effects in by_topic.items()
         if effects.deleted_amount not in ("", NOTHING) or effects.missing_units
     )
-    if (growth or losses) and all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+    moves = "".join(
+        f"{topic}: {effects.moved_keys}\n"
+        for topic, effects in by_topic.items()
+        if effects.moved_keys
+    )
+    is_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
+    if (growth or losses or moves) and is_terminal:
         verb = "delete" if losses else "unseal"
-        invocation.confirm(f"{growth}{losses}Change the settings, and {verb} these records?")
+        outcome = f"{verb} these records" if growth or losses else "move the keys"
+        invocation.confirm(f"{moves}{growth}{losses}Change the settings, and {outcome}?")
 
 
 def _warn_of_missing_units(invocation: Invocation, topic: str, effects: Effects) -> None:
@@ -107,6 +114,8 @@ def note_change(
     invocation.output.note(f"{topic}: {', '.join(settings)} {verb}")
     if invocation.dry_run:  # Otherwise the warning has preceded the change.
         _warn_of_missing_units(invocation, topic, effects)
+    if effects.moved_keys:
+        invocation.output.note(f"{topic}: {effects.moved_keys}")
     amount, unsealing = effects.deleted_amount, effects.unsealing
     if unsealing:
         invocation.output.note(f"{topic}: {unsealing}")

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_metadata.topics import key_hash
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.topics import config as topic_config
 from millstream_server.cli.commands.topics import tiers
@@ -247,7 +248,10 @@ def _partition_row(partition: dict[str, Any]) -> dict[str, Any]:
 
 
 def _title(topic: dict[str, Any]) -> str:
-    configs = ", ".join(f"{key}={value}" for key, value in topic.get("configs", {}).items())
+    settings = dict(topic.get("configs", {}))
+    if not topic.get("internal") and (hash_name := key_hash.NAMES.get(topic["keyPartitioner"])):
+        settings[key_hash.KEY_PARTITIONER_KEY.name] = hash_name
+    configs = ", ".join(f"{key}={value}" for key, value in settings.items())
     internal = ", internal" if topic.get("internal") else ""
     return f"{topic['name']} (id {topic['topicId']}{internal}{', ' if configs else ''}{configs})"
 

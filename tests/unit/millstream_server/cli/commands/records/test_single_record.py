@@ -5,12 +5,12 @@ import json
 import re
 import shlex
 from itertools import count
-from zlib import crc32
 
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, QueueConsumer, TopicPartition
 from millstream.record import queue_headers
+from millstream.record.key_hashes import murmur2_random
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cli.main import main
 from millstream_server.records.broker import readers
@@ -198,7 +198,7 @@ def test_a_group_that_has_committed_nothing_is_a_reader(topic):
 
 def test_an_unedited_copy_has_the_same_bytes_and_partition_and_needs_execute(new_topic):
     topic = new_topic(3)
-    unusual = (crc32(b"key") + 1) % 3
+    unusual = (murmur2_random(b"key", 3) + 1) % 3
     topic.send(BINARY, None, key="key", headers=HEADERS, partition=unusual)
     topic.commit("billing", 0)
     topic.admin.reset_queue(f"{topic.name}-senders", {topic.name: 0})
@@ -210,7 +210,7 @@ def test_an_unedited_copy_has_the_same_bytes_and_partition_and_needs_execute(new
             ["NAME-senders", "queue"],
         ]
         assert "Nothing was sent: pass --execute" in err
-        assert f"sends this key to partition {crc32(b'key') % 3}" in err
+        assert f"sends this key to partition {murmur2_random(b'key', 3)}" in err
     assert topic.content(2, unusual) is None
     assert f"sent the copy to NAME:{unusual}@2" in topic.run(f"{command} 0 --execute")[1]
     topic.run(f"{command} 1 --execute")
@@ -226,8 +226,8 @@ def test_an_edited_copy_goes_to_the_partition_of_its_key(new_topic, tmp_path):
     edits = f"-k new --value-file {file} -H tag=three --remove-header blob"
     assert "replaces any newer value" in topic.run(f"{command} {edits}")[1]
     headers = [("none", None), ("empty", b""), ("tag", b"three")]
-    assert other.content(0, crc32(b"new") % 5) == (b"new", BINARY, headers)
-    chosen = (crc32(b"new") + 1) % 5
+    assert other.content(0, murmur2_random(b"new", 5)) == (b"new", BINARY, headers)
+    chosen = (murmur2_random(b"new", 5) + 1) % 5
     topic.run(f"{command} --value '' -Z --to-partition {chosen}")
     assert other.content(0, chosen) == (b"old", None, HEADERS)
 
