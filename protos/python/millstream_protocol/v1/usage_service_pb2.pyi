@@ -579,6 +579,81 @@ class TransactionAge(_message.Message):
 Global___TransactionAge: _TypeAlias = TransactionAge  # noqa: Y015
 
 @_typing.final
+class GetMisplacedKeysRequest(_message.Message):
+    """Asks for the keys that do not follow their topic's hash."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetMisplacedKeysRequest: _TypeAlias = GetMisplacedKeysRequest  # noqa: Y015
+
+@_typing.final
+class GetMisplacedKeysResponse(_message.Message):
+    """The misplaced keys on a broker."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___MisplacedKeys]:
+        """One entry for each led partition whose sample has recent, misplaced keys."""
+
+    def __init__(
+        self,
+        *,
+        partitions: _abc.Iterable[Global___MisplacedKeys] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["partitions", b"partitions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetMisplacedKeysResponse: _TypeAlias = GetMisplacedKeysResponse  # noqa: Y015
+
+@_typing.final
+class MisplacedKeys(_message.Message):
+    """The distinct keys among a partition's newest records that the topic's hash maps to another partition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    KEY_PARTITIONER_FIELD_NUMBER: _builtins.int
+    OTHER_HASH_COUNT_FIELD_NUMBER: _builtins.int
+    SCATTERED_COUNT_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    key_partitioner: _builtins.str
+    """The topic's `key.partitioner` when the keys were counted."""
+    other_hash_count: _builtins.int
+    """The number of keys that the other hash maps to this partition."""
+    scattered_count: _builtins.int
+    """The number of keys that neither hash maps to this partition."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        key_partitioner: _builtins.str = ...,
+        other_hash_count: _builtins.int = ...,
+        scattered_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key_partitioner", b"key_partitioner", "other_hash_count", b"other_hash_count", "scattered_count", b"scattered_count", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MisplacedKeys: _TypeAlias = MisplacedKeys  # noqa: Y015
+
+@_typing.final
 class GetExpiredRecordsRequest(_message.Message):
     """The retention limits to try."""
 

@@ -50,6 +50,11 @@ class UsageServiceStub:
                 request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.SerializeToString,
                 response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.FromString,
                 _registered_method=True)
+        self.GetMisplacedKeys = channel.unary_unary(
+                '/millstream_server.v1.UsageService/GetMisplacedKeys',
+                request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetMisplacedKeysRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetMisplacedKeysResponse.FromString,
+                _registered_method=True)
         self.GetExpiredRecords = channel.unary_unary(
                 '/millstream_server.v1.UsageService/GetExpiredRecords',
                 request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.SerializeToString,
@@ -87,6 +92,13 @@ class UsageServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetMisplacedKeys(self, request, context):
+        """Samples the newest keys of the partitions that the broker leads. Brokers before version 0.8.0 do not implement it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetExpiredRecords(self, request, context):
         """Returns how much other retention limits would delete from the partitions that the broker leads.
         """
@@ -118,6 +130,11 @@ def add_UsageServiceServicer_to_server(servicer, server):
                     servicer.GetTransactionAges,
                     request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.FromString,
                     response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.SerializeToString,
+            ),
+            'GetMisplacedKeys': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetMisplacedKeys,
+                    request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetMisplacedKeysRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetMisplacedKeysResponse.SerializeToString,
             ),
             'GetExpiredRecords': grpc.unary_unary_rpc_method_handler(
                     servicer.GetExpiredRecords,
@@ -212,6 +229,33 @@ class UsageService:
             '/millstream_server.v1.UsageService/GetTransactionAges',
             millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.SerializeToString,
             millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetMisplacedKeys(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.UsageService/GetMisplacedKeys',
+            millstream__server_dot_v1_dot_usage__service__pb2.GetMisplacedKeysRequest.SerializeToString,
+            millstream__server_dot_v1_dot_usage__service__pb2.GetMisplacedKeysResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,8 @@ class UsageServiceStub:
     """Returns the broker's replicas, and its share of the traffic of their topics."""
     GetTransactionAges: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]
     """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+    GetMisplacedKeys: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetMisplacedKeysRequest, _usage_service_pb2.GetMisplacedKeysResponse]
+    """Samples the newest keys of the partitions that the broker leads. Brokers before version 0.8.0 do not implement it."""
     GetExpiredRecords: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]
     """Returns how much other retention limits would delete from the partitions that the broker leads."""
     GetRecordAges: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetRecordAgesRequest, _usage_service_pb2.GetRecordAgesResponse]
@@ -55,6 +57,8 @@ class UsageServiceAsyncStub(UsageServiceStub):
     """Returns the broker's replicas, and its share of the traffic of their topics."""
     GetTransactionAges: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]  # type: ignore[assignment]
     """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+    GetMisplacedKeys: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetMisplacedKeysRequest, _usage_service_pb2.GetMisplacedKeysResponse]  # type: ignore[assignment]
+    """Samples the newest keys of the partitions that the broker leads. Brokers before version 0.8.0 do not implement it."""
     GetExpiredRecords: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]  # type: ignore[assignment]
     """Returns how much other retention limits would delete from the partitions that the broker leads."""
     GetRecordAges: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetRecordAgesRequest, _usage_service_pb2.GetRecordAgesResponse]  # type: ignore[assignment]
@@ -86,6 +90,14 @@ class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_usage_service_pb2.GetTransactionAgesResponse, _abc.Awaitable[_usage_service_pb2.GetTransactionAgesResponse]]:
         """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+
+    @_abc_1.abstractmethod
+    def GetMisplacedKeys(
+        self,
+        request: _usage_service_pb2.GetMisplacedKeysRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_usage_service_pb2.GetMisplacedKeysResponse, _abc.Awaitable[_usage_service_pb2.GetMisplacedKeysResponse]]:
+        """Samples the newest keys of the partitions that the broker leads. Brokers before version 0.8.0 do not implement it."""
 
     @_abc_1.abstractmethod
     def GetExpiredRecords(

@@ -10,6 +10,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as pb
 from millstream_server.broker.disk_space.monitor import DiskMonitor
 from millstream_server.broker.features.archive import ProposedRetention
+from millstream_server.broker.monitoring.key_sampler import KeySampler
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
 from millstream_server.broker.replicas.registry import Replicas
@@ -35,6 +36,7 @@ class OwnUsage:
     def __init__(self, replicas: Replicas, monitor: DiskMonitor) -> None:
         self._monitor = monitor
         self._replicas = replicas
+        self._keys = KeySampler(replicas)
         self._context = context = replicas.context
         self._traffic = TrafficHistory(context.counters.topics, context.clock.monotonic_ms())
 
@@ -124,6 +126,12 @@ class OwnUsage:
             if (age_ms := replica.transaction_age_ms(now)) is not None:
                 response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
         return response
+
+    async def get_misplaced_keys(
+        self, request: pb.GetMisplacedKeysRequest, caller: Caller
+    ) -> pb.GetMisplacedKeysResponse:
+        """Count the recent keys that do not follow their topic's hash."""
+        return pb.GetMisplacedKeysResponse(partitions=await self._keys.misplaced_keys())
 
     async def get_record_ages(
         self, request: pb.GetRecordAgesRequest, caller: Caller
@@ -247,6 +255,9 @@ USAGE_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["UsageService"],
     MethodRow(
         "GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
+        "GetMisplacedKeys", OwnUsage.get_misplaced_keys, Operation.CLUSTER_ACTION, always(CLUSTER)
     ),
     MethodRow("GetRecordAges", OwnUsage.get_record_ages, Operation.CLUSTER_ACTION, always(CLUSTER)),
     MethodRow(

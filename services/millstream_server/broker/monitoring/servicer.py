@@ -14,6 +14,7 @@ from millstream.v1.group_coordinator_service_pb2 import DescribeLagResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.image import Image, NodeState, TopicState
+from millstream_metadata.metadata_version import KEY_HASH_VERSION
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_protocol.errors import Reason, ServiceError
@@ -27,6 +28,7 @@ from millstream_server.broker.forwarding.queue_listing import list_queues
 from millstream_server.broker.monitoring import protected_topic_health, queue_health
 from millstream_server.broker.monitoring.group_health import group_findings, unchecked_findings
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
+from millstream_server.broker.monitoring.key_health import key_findings
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
 from millstream_server.broker.monitoring.topic_usage import ReplicaReports
@@ -81,6 +83,7 @@ class MonitoringServicer:
         self._health_reports = SharedResult(self._collect_health_reports)
         self._queues = SharedResult(self._list_queues)
         self._lags = SharedResult(lambda: describe_lag(peers, plane.image, context.node_id))
+        self._misplaced_keys = SharedResult(self._collect_misplaced_keys)
         self._broker_usage = SharedResult(self._collect_broker_usage)
         self._all_replicas = SharedResult(partial(self._collect_replicas, ()))
 
@@ -109,12 +112,13 @@ class MonitoringServicer:
         may_name = partial(caller.access.permits, TOPIC)
         enforced = caller.access.enforced
         is_secured = enforced or bool(caller.principal)
-        reports, of_alerts, (queues, listed_image), lags, of_policies = await asyncio.gather(
+        reports, of_alerts, (queues, listed_image), lags, of_policies, keys = await asyncio.gather(
             self._health_reports.get(),
             self._alerts.findings(may_name_rules=not enforced, is_secured=is_secured),
             self._queues.get(),
             self._lags.get(),
             self._policies.findings(may_name),
+            self._misplaced_keys.get(),
         )
         image = await self._images.image()
         archive_reports = {node_id: usage.archive for node_id, usage in reports.usage.items()}
@@ -130,6 +134,7 @@ class MonitoringServicer:
             )
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
         further += [*group_findings(lags, caller.access), *of_policies, *policy_findings(image)]
+        further += key_findings(image, keys, may_name)
         fenced_ids = {node.node_id for node in image.nodes.values() if node.fenced}
         further += unchecked_findings(lags, fenced_ids.union(reports.silent_broker_ids))
         config = self._context.config
@@ -319,6 +324,18 @@ class MonitoringServicer:
             for response in responses.values()
             for partition in response.partitions
         }
+
+    async def _collect_misplaced_keys(self) -> list[usage_pb.MisplacedKeys]:
+        image = self._plane.image
+
+        async def ask(node: NodeState) -> usage_pb.GetMisplacedKeysResponse:
+            method = self._peers.usage_stub(image, node.node_id).GetMisplacedKeys
+            return await forward(method, usage_pb.GetMisplacedKeysRequest(), None, TIMEOUT_S)
+
+        # The remedy needs this version, and so every broker that is asked knows the request.
+        brokers = _brokers(image) if image.metadata_version >= KEY_HASH_VERSION else ()
+        responses, _ = await ask_each(brokers, ask)
+        return [sample for response in responses.values() for sample in response.partitions]
 
     async def _ask_for_usage(
         self, image: Image, *, with_deleted_topics: bool = False
