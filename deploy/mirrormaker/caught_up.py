@@ -34,7 +34,7 @@ Settings = dict[str, str]
 # "old" is the alias of the source cluster in mirrormaker.properties.
 PROGRESS_TOPIC = "mm2-offsets.old.internal"
 _NEVER_COPIED = re.compile(r"__.*|\..*|mm2.*\.internal|.*\.checkpoints\.internal|.*\.replica")
-_TIMEOUT_S = 60
+TIMEOUT_S = 60
 _INTERVAL_S = 2
 
 
@@ -64,24 +64,24 @@ def positions(progress: Iterable[tuple[bytes, bytes | None]]) -> dict[Partition,
 
 
 def _partitions(settings: Settings, expression: str) -> list[Partition]:
-    topics = AdminClient(settings).list_topics(timeout=_TIMEOUT_S).topics
+    topics = AdminClient(settings).list_topics(timeout=TIMEOUT_S).topics
     names = selected(topics, expression)
     if not names:
-        raise CheckError(f"no topic of the source cluster matches {expression!r}")
+        raise CheckError(f"no topic of {settings['bootstrap.servers']} matches {expression!r}")
     return [(name, number) for name in names for number in topics[name].partitions]
 
 
-def _end_offsets(settings: Settings, expression: str) -> dict[Partition, int]:
+def end_offsets(settings: Settings, expression: str) -> dict[Partition, int]:
     """Return the high watermarks, which include the records of open transactions."""
     admin = AdminClient(settings)
     asked = {TopicPartition(*one): OffsetSpec.latest() for one in _partitions(settings, expression)}
     results = admin.list_offsets(
-        asked, isolation_level=IsolationLevel.READ_UNCOMMITTED, request_timeout=_TIMEOUT_S
+        asked, isolation_level=IsolationLevel.READ_UNCOMMITTED, request_timeout=TIMEOUT_S
     )
     return {(one.topic, one.partition): end.result().offset for one, end in results.items()}
 
 
-def _read(
+def read(
     settings: Settings, starts: Mapping[Partition, int], *, first_only: bool
 ) -> Iterator[Message]:
     """Yield each partition's committed records, and then an event for its end."""
@@ -98,9 +98,9 @@ def _read(
         consumer.assign([TopicPartition(*one, offset) for one, offset in starts.items()])
         unfinished = set(starts)
         while unfinished:
-            message = consumer.poll(_TIMEOUT_S)
+            message = consumer.poll(TIMEOUT_S)
             if message is None:
-                raise CheckError(f"{settings['bootstrap.servers']} sent nothing for {_TIMEOUT_S} s")
+                raise CheckError(f"{settings['bootstrap.servers']} sent nothing for {TIMEOUT_S} s")
             error = message.error()
             if error and error.code() != KafkaError._PARTITION_EOF:
                 raise KafkaException(error)
@@ -113,12 +113,12 @@ def _read(
 
 
 def _progress(target: Settings) -> dict[Partition, int]:
-    topic = AdminClient(target).list_topics(timeout=_TIMEOUT_S).topics.get(PROGRESS_TOPIC)
+    topic = AdminClient(target).list_topics(timeout=TIMEOUT_S).topics.get(PROGRESS_TOPIC)
     if topic is None:
         print(f"The target has no topic {PROGRESS_TOPIC} yet. Is MirrorMaker running?", flush=True)
         return {}
     starts = {(PROGRESS_TOPIC, number): OFFSET_BEGINNING for number in topic.partitions}
-    messages = _read(target, starts, first_only=False)
+    messages = read(target, starts, first_only=False)
     return positions((one.key(), one.value()) for one in messages if not one.error())
 
 
@@ -137,13 +137,13 @@ def _behind(
     # committed record. An open transaction makes the partition end early, and so counts as behind.
     following = {
         (one.topic(), one.partition()): one.offset()
-        for one in _read(source, starts, first_only=True)
+        for one in read(source, starts, first_only=True)
     }
     return {one: ends[one] - offset for one, offset in following.items() if offset < ends[one]}
 
 
 def _wait(source: Settings, target: Settings, topics: str, *, final: bool) -> None:
-    ends = _end_offsets(source, topics)
+    ends = end_offsets(source, topics)
     while behind := _behind(source, target, ends):
         topic, number = max(behind, key=behind.__getitem__)
         print(
@@ -155,13 +155,14 @@ def _wait(source: Settings, target: Settings, topics: str, *, final: bool) -> No
     if final:
         # Give a producer that is still running the time to show itself.
         time.sleep(_INTERVAL_S)
-        now = _end_offsets(source, topics)
+        now = end_offsets(source, topics)
         if grown := sorted({one[0] for one, end in now.items() if end != ends.get(one, 0)}):
             raise CheckError(f"producers still write to {', '.join(grown)} in the source cluster")
     print(f"MirrorMaker has caught up in all {len(ends)} partitions.")
 
 
-def _settings(bootstrap_servers: str, file: Path | None) -> Settings:
+def settings_of(bootstrap_servers: str, file: Path | None) -> Settings:
+    """Return librdkafka's settings for a cluster."""
     settings = {"bootstrap.servers": bootstrap_servers}
     for number, line in enumerate(file.read_text().splitlines() if file else (), 1):
         if line.strip() and not line.lstrip().startswith("#"):
@@ -189,8 +190,8 @@ def main() -> int:
         )
     given = parser.parse_args()
     try:
-        source = _settings(given.source, given.source_config)
-        target = _settings(given.target, given.target_config)
+        source = settings_of(given.source, given.source_config)
+        target = settings_of(given.target, given.target_config)
         _wait(source, target, given.topics, final=given.final)
     except (CheckError, KafkaException, OSError, re.error) as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)

@@ -19,6 +19,7 @@ UP_TO_DATE, FAR_BEHIND = "ledger", "audit"
 # The settings that ``write_in_millstream`` uses and that Kafka 4 does not have.
 NOT_IN_KAFKA = {
     "flush.mode": "page_cache",
+    "key.partitioner": "crc32",
     "message.format.version": "3.0-IV1",
     "message.downconversion.enable": "false",
     "message.timestamp.difference.max.ms": "86400000",

@@ -21,6 +21,8 @@ from tools.migration.guide import Guide, Step
 from tools.migration.traffic import ORDERS, OrderGroup, OrderProducer
 from tools.migration.waiting import until
 
+_HASH = "key.partitioner"
+
 
 class Applications:
     """The applications, and the differences that have been found so far."""
@@ -142,6 +144,10 @@ class Applications:
 
         settings = {name: source.settings(name) for name in topics}
         copied = {name: target.settings(name) for name in target.topics() if name in settings}
+        # The orders come from librdkafka. Only Millstream stores the hash of a topic.
+        hashes = {name: own.pop(_HASH, None) for name, own in copied.items()}
+        if hashes[ORDERS] != (None if _HASH in left_out else "crc32"):
+            found.append(f"{ORDERS}: {_HASH} is {hashes[ORDERS]} in the target")
         found += setting_differences(settings, copied, left_out)
         unknown = source.setting_names(ORDERS) - target.setting_names(ORDERS) - set(left_out)
         found += (f"the target does not have the setting {name}" for name in sorted(unknown))
