@@ -293,6 +293,9 @@ bench/transactions: setup ## Compare the throughput and commit latency of transa
 bench/typed: setup ## Compare the CPU time of typed events with confluent-kafka's Avro serializers: RECORDS TABLE_RECORDS REPEAT
 	@$(BIN)/python -m tools.benchmarks.typed
 
+bench/keys: setup ## Compare the CPU time of sending unique keys with murmur2 and with CRC-32: RECORDS REPEAT
+	@$(BIN)/python -m tools.benchmarks.keys
+
 bench/events: setup ## Measure disk use, sealing, lookups and sums of Avro orders: RECORDS REPEAT
 	@$(BIN)/python -m tools.benchmarks.events
 
