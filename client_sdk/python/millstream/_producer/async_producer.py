@@ -13,9 +13,11 @@ from millstream._client.clock import Clock
 from millstream._client.config import ProducerConfig
 from millstream._client.durations import Duration, duration_ms
 from millstream._client.exit_timeout import exit_timeout
+from millstream._client.fork import watch_forks
 from millstream._client.malloc import tune_malloc
 from millstream._client.moments import Time
 from millstream._client.options import ProducerOptions
+from millstream._client.process_exit import forget_exit, watch_exit
 from millstream._client.retry import Random
 from millstream._client.transaction_input import OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
@@ -32,7 +34,6 @@ from millstream._producer.at_exit import (
     give_up_the_last,
     give_up_the_transaction,
     report_the_last,
-    watch_exit,
 )
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
@@ -111,6 +112,7 @@ class AsyncProducer(UnsupportedProducerNames):
         if self._config.tune_malloc:
             tune_malloc()
         watch_exit(self)
+        watch_forks(self)
         await self._dispatcher.start()
         self._thread = threading.get_ident()
         self._loop_runs = asyncio.get_running_loop().is_running
@@ -139,6 +141,10 @@ class AsyncProducer(UnsupportedProducerNames):
                 self._inputs.rewind()
             await self._transactions.close(timeout)
         await self._check_failures(leaving)
+
+    def on_fork(self) -> None:
+        """Leave the unsent records to the parent process."""
+        forget_exit(self)
 
     def on_exit(self) -> None:
         """Report unsent records if the program exits without closing the producer."""

@@ -1,49 +1,13 @@
-"""Handles producers that are still open when the program exits.
+"""Handles producers that are still open when the program exits."""
 
-Exit handlers run in reverse order of registration. This module imports the loop thread's module
-first, so the producers' event loops are still running when its handler is called.
-"""
-
-import atexit
-import weakref
 from collections.abc import Callable
-from typing import Protocol
 
-import millstream._client.loop_thread  # noqa: F401
 from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
 # How long an exiting program waits while no record is being delivered.
 STALL_TIMEOUT_S = 5.0
-
-
-class ExitAware(Protocol):
-    """An object that may have unsent records."""
-
-    def on_exit(self) -> None:
-        """Handle the unsent records at program exit."""
-
-
-_producers: "weakref.WeakSet[ExitAware]" = weakref.WeakSet()
-
-
-def watch_exit(producer: ExitAware) -> None:
-    """Call ``producer.on_exit()`` at program exit, if the producer still exists."""
-    _producers.add(producer)
-
-
-def forget_exit(producer: ExitAware) -> None:
-    """Undo ``watch_exit`` for a producer whose owner handles the exit itself."""
-    _producers.discard(producer)
-
-
-def _at_exit() -> None:
-    for producer in list(_producers):
-        producer.on_exit()
-
-
-atexit.register(_at_exit)
 
 
 def send_the_last(left: int, flush: Callable[[float], int]) -> int:

@@ -20,6 +20,7 @@ from millstream._client.loop_thread import LoopThread
 from millstream._client.malloc import tune_malloc
 from millstream._client.moments import Time
 from millstream._client.options import ProducerOptions
+from millstream._client.process_exit import exit_hooks, watch_exit
 from millstream._client.retry import Random
 from millstream._client.transaction_input import GroupOffsets, OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
@@ -36,7 +37,6 @@ from millstream._producer.at_exit import (
     abort_the_last,
     report_the_last,
     send_the_last,
-    watch_exit,
 )
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
@@ -102,7 +102,7 @@ class Producer(UnsupportedProducerNames):
         else:  # The thread's owner may retry, so a failure must not stop the thread.
             thread.run(self._dispatcher.start_without_login())
         watch_forks(self)
-        watch_exit(self)
+        watch_exit(self, even_if_killed=True)
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[ProducerOptions]) -> Self:
@@ -659,6 +659,7 @@ class Producer(UnsupportedProducerNames):
         """Wake the dispatcher to send a batch. This runs in the thread that appends."""
         self._dispatcher.woken = True
         self._thread.call_soon(self._dispatcher.send_if_woken)
+        exit_hooks.watch_pools()  # The producer may be older than the worker, as a global is.
 
     def _done(self, batch: Batch) -> None:
         """Handle a batch that was acknowledged or has failed. This runs on the loop thread."""

@@ -14,10 +14,10 @@ from millstream._client.durations import Duration
 from millstream._client.loop_thread import LoopThread
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import QueueConsumerOptions
+from millstream._client.process_exit import watch_exit
 from millstream._client.retry import Random
 from millstream._client.value_types import V
 from millstream._fetch.decode import Deserializers
-from millstream._producer.at_exit import watch_exit
 from millstream._queue.arguments import Default, check_arguments, check_option_names
 from millstream._queue.handlers import deserialize, fail
 from millstream._queue.job import Job

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
 from millstream._client.loop_thread import LoopThread
+from millstream._client.process_exit import forget_exit
 from millstream._client.token_callback import SharedCallback
 from millstream._errors import (
     BufferFullError,
@@ -20,7 +21,6 @@ from millstream._errors import (
     RecordTooLargeError,
     TimedOutError,
 )
-from millstream._producer.at_exit import forget_exit
 from millstream._producer.receipt import Receipt, Receipts
 from millstream._producer.sync_producer import (
     Producer,

@@ -125,7 +125,6 @@ class MillstreamHandler(logging.Handler):
                 return
             while shipper is None or not shipper.put(line):
                 shipper = self._replace_shipper(shipper)
-            process_exit.watch_worker()
             process_exit.watch_frameworks()
             was_closed_at_exit = self._was_closed and process_exit.has_begun
             if was_closed_at_exit or process_exit.has_closed_for_good or is_last_line(record):
