@@ -53,13 +53,10 @@ def _book(client):
         Producer(**client, transactional_id="bank") as producer,
         Consumer("transfers", **client, **group) as consumer,
     ):
-        producer.init_transactions()
         while True:
-            values = [record.value.decode() for record in consumer.consume(50, timeout=0.02)]
-            if not values:
-                continue
             with suppress(TransactionAbortedError):
-                with producer.transaction(consumer):
+                with producer.transaction(consumer, max_records=50) as records:
+                    values = [record.value.decode() for record in records]
                     sent = _send(producer, "debits", values) + _send(producer, "credits", values)
                 _note(sent)
             with suppress(InterruptedError), producer.transaction():

@@ -32,16 +32,14 @@ with (
         enable_auto_commit=False,
     ) as consumer,
 ):
-    producer.init_transactions()
     numbers = itertools.count(1)
     while True:
-        records = consumer.consume(50, timeout=0.05)
         try:
-            with producer.transaction(consumer):
+            with producer.transaction(consumer, max_records=50) as records:
                 for record in records:
                     for partition in (record.partition, (record.partition + 1) % 3):
                         producer.send("copies", record.value, partition=partition)
-                if records and next(numbers) % 5 == 0:
+                if next(numbers) % 5 == 0:
                     producer.flush()
                     raise InterruptedError
         except (TransactionAbortedError, InterruptedError):

@@ -487,8 +487,7 @@ def test_transactions_transform_objects(client, producer, reading, orders, outag
         )
         producer.send_and_wait(orders, Order(3))
         for is_aborted in (True, False):
-            record = consumer.getone()
-            with suppress(KeyError), writer.transaction(consumer):
+            with suppress(KeyError), writer.transaction(consumer) as (record,):
                 writer.send(output, Newer(record.value.id))
                 if is_aborted:
                     raise KeyError

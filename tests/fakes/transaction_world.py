@@ -67,6 +67,21 @@ class World:
             wait_until(is_read, "the end of the sink", pause_s=0)
         return sorted(found)
 
+    def uncommitted(self) -> list[bytes]:
+        """Return the source's values that the group would read after a crash."""
+        names = [TopicPartition(self.source, number) for number in range(2)]
+        found = []
+        with self.consumer() as consumer:
+            ends = consumer.end_offsets(names)
+
+            def is_read() -> bool:
+                found.extend(consumer.consume(100, 0.01))
+                is_assigned = bool(consumer.assignment())
+                return is_assigned and all(consumer.position(at) == ends[at] for at in names)
+
+            wait_until(is_read, "the end of the source", pause_s=0)
+        return values(found)
+
     def wait_for_state(self, *states: str) -> None:
         def has_state() -> bool:
             return self.id in [one.transactional_id for one in self.admin.list_transactions(states)]
@@ -77,6 +92,10 @@ class World:
 def copy(world: World, producer: Producer, records: list[Any]) -> None:
     for record in records:
         producer.send(world.sink, record.value)
+
+
+def offsets_after(records: list[Any]) -> dict[TopicPartition, int]:
+    return {TopicPartition(record.topic, record.partition): record.offset + 1 for record in records}
 
 
 def values(records: list[Any]) -> list[bytes]:

@@ -95,7 +95,7 @@ def test_the_minimal_acls_allow_records_and_offsets(secured, admin, producer, na
     ) as consumer:
         assert read(consumer, 1) == ["first"]
         with producer.transaction():
-            producer.send_offsets(consumer)
+            producer.send_offsets(consumer, {TopicPartition(name, 0): 1})
         wait_until(lambda: TopicPartition(name, 0) in admin.list_group_offsets(name))
 
 

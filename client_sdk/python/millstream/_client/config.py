@@ -325,13 +325,15 @@ class ConsumerConfig(ClientConfig):
     group_id: str = key("", "Group that shares partitions and stores offsets. Empty: no group.")
     group_instance_id: str = key("", "Id that stays the same across restarts (static membership).")
     auto_offset_reset: str = key(
-        "latest",
-        "Where to start in a partition that has no committed offset. If the value is none, "
-        "the consumer raises an error.",
+        "",
+        "Where to start in a partition that has no committed offset. Unset: earliest with a group, "
+        "and latest without one. A group commits the position that latest chooses. If retention "
+        "has deleted the next record, a consumer continues at the log start. With none, it raises "
+        "an error in both cases.",
         choices=("earliest", "latest", "none"),
         lower=True,
     )
-    enable_auto_commit: bool = key(True, "Commit positions regularly and at close.")
+    enable_auto_commit: bool = key(True, "Commit the processed records regularly and at close.")
     auto_commit_interval_ms: int = key(5_000, "Time between automatic commits.", minimum=1)
     isolation_level: str = key(
         "read_committed",
@@ -382,6 +384,11 @@ class ConsumerConfig(ClientConfig):
     value_deserializer: Callable[[bytes], Any] | None = field(
         default=None, metadata=callable_key("Called with each non-null value.")
     )
+
+    @property
+    def reset_policy(self) -> str:
+        """The effective value of auto.offset.reset."""
+        return self.auto_offset_reset or ("earliest" if self.group_id else "latest")
 
     def validate(self) -> None:
         """Check that the settings are consistent. Raises InvalidConfigError."""

@@ -6,6 +6,7 @@ from itertools import count
 from typing import Any, Protocol
 
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
+from millstream._errors import InvalidTransactionStateError
 from millstream.v1.group_coordinator_service_pb2 import OffsetCommit
 
 # An offset may be given with metadata, as (offset, metadata).
@@ -14,22 +15,14 @@ OffsetsInput = Mapping[TopicPartition, int | OffsetAndMetadata | tuple[int, str]
 Deserialize = Callable[[Any], Any]
 # Returns increasing numbers, which order a consumer's first poll and a producer's aborts.
 next_moment = count(1).__next__
+BLOCK_FORM = "`with producer.transaction(consumer) as records: for record in records: …`"
 
 
-@dataclass(slots=True)
-class Activity:
-    """Lets a consumer relate the application's loops over its records to the producer's calls."""
-
-    # Increases when the application begins a transaction or sends output.
-    steps: int = 0
-    # The value of ``steps`` when the last transaction began.
-    begun_at: int = 0
-    # The number of loops that have begun over the lists of all polls.
-    loop_count: int = 0
-    # Called when the application has begun a transaction.
-    on_begin: Callable[[], None] | None = None
-    # Called once, when the application next sends output.
-    on_output: Callable[[], None] | None = None
+def misuse(message: str) -> InvalidTransactionStateError:
+    """Return the error for a program whose transaction could commit an unprocessed record."""
+    error = InvalidTransactionStateError(message)
+    error.abortable = True
+    return error
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,21 +57,23 @@ def report_commit(sent: Sequence[GroupOffsets]) -> None:
 class TransactionInput(Protocol):
     """A consumer. These methods are private, because only producers call them."""
 
-    def _attach_to_producer(self, last_abort: int) -> Activity:
+    _max_poll_records: int
+
+    def _attach_to_producer(self, last_abort: int) -> None:
         """Check that the consumer suits transactions. Raises InvalidConfigError.
 
         ``last_abort`` is the moment of the producer's last abort, which did not rewind this
         consumer.
         """
 
-    def _take_offsets(self, offsets: OffsetsInput | None, *, ends_block: bool) -> GroupOffsets:
-        """Return the given offsets, or those of the records that the application has processed."""
-
-    def _poll_records(self, limit: int | None, timeout_ms: int) -> Any:
-        """Return a list of the available records, or an awaitable for that list."""
+    def _begin_block(self, max_records: int | None, timeout: float | None) -> Any:
+        """Poll for a transaction. Returns a list of records, or an awaitable for that list."""
 
     def _give_back(self, records: list[Any]) -> None:
-        """Deliver the last records of ``_poll_records`` again."""
+        """Deliver the last records of the block again, instead of committing them."""
+
+    def _take_offsets(self, offsets: OffsetsInput | None) -> GroupOffsets:
+        """Return the given offsets, or with None those after the block's records."""
 
     def _use_deserializers(self, enabled: bool) -> None:
         """Choose whether polls apply the deserializers."""

@@ -29,7 +29,9 @@ class UnsupportedProducerNames:
     """Methods that the producers of other Kafka clients have."""
 
     list_topics = UnsupportedName(f"call Admin.list_topics(); {_CONFLUENT}")
-    send_offsets_to_transaction = UnsupportedName(f"call send_offsets(consumer); {_CONFLUENT}")
+    send_offsets_to_transaction = UnsupportedName(
+        f"call send_offsets(consumer, offsets); {_CONFLUENT}"
+    )
 
 
 class UnsupportedConsumerNames:

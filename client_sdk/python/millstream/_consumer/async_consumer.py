@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from functools import partial
 from inspect import isawaitable
@@ -20,7 +21,7 @@ from millstream._client.moments import Time, epoch_ms
 from millstream._client.offsets import OffsetAndMetadata, OffsetAndTimestamp, TopicPartition
 from millstream._client.options import ConsumerOptions
 from millstream._client.retry import Random
-from millstream._client.transaction_input import Activity, Deserialize, GroupOffsets, OffsetsInput
+from millstream._client.transaction_input import Deserialize, GroupOffsets, OffsetsInput
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 from millstream._client.value_types import V
 from millstream._consumer.arguments import check_topic_names, milliseconds, topics_and_config
@@ -77,8 +78,8 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
     The values of a ``Topic`` arrive as instances of its class. One that cannot be decoded raises
     UndecodableRecordError, like the exception of a deserializer.
 
-    With auto-commit, a record counts as processed when you request the next one. If an exception
-    exits the ``async with`` block, the last record is not committed.
+    A record counts as processed once you ask for more records or call ``commit``. Auto-commit and
+    ``close`` commit only processed records, so call ``commit`` after the last one.
     """
 
     def __init__(
@@ -97,6 +98,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         )
         self._config = settings
         self._group_id = settings.group_id
+        self._max_poll_records = settings.max_poll_records
         self._core = ConsumerCore(settings, client.cluster, from_reason)
         self._client = client
         self._open_channel = open_channel
@@ -174,15 +176,16 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         return True
 
     async def close(self, timeout: float | None = None) -> None:
-        """Commit if auto-commit is enabled, leave the group, and disconnect.
+        """Commit the processed records if auto-commit is enabled, leave the group, and disconnect.
 
-        This calls the listener's ``on_revoke``. ``timeout`` limits the wait for all pending
-        commits, in seconds, and defaults to request.timeout.ms. It is safe to call this more than
-        once.
+        The records of the last poll are not processed unless you have called ``commit``, not even
+        in the listener's ``on_revoke``. ``timeout`` limits the wait for all pending commits, in
+        seconds, and defaults to request.timeout.ms. It is safe to call this more than once.
         """
-        await self._close(milliseconds(timeout), processed=True)
+        await self._close(milliseconds(timeout), sys.exception())
 
-    async def _close(self, timeout_ms: int | None, *, processed: bool) -> None:
+    async def _close(self, timeout_ms: int | None, leaving: BaseException | None) -> None:
+        """``leaving`` is the exception because of which the application closes the consumer."""
         if self._closed:
             return
         self._closed = True
@@ -193,7 +196,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         try:
             if self._started:
                 self._client.check_usable()
-                await self._end_subscription(timeout_ms, processed=processed)
+                await self._end_subscription(timeout_ms, leaving)
         except MillstreamError:
             pass  # The next owner of the partitions reads the uncommitted records again.
         finally:
@@ -207,9 +210,9 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
             self._waiters.close()  # Pending calls fail.
 
     async def unsubscribe(self) -> None:
-        """Stop reading, commit if auto-commit is enabled, and leave the group."""
+        """Stop reading, commit like ``close``, and leave the group."""
         if self._started:
-            await self._end_subscription(None, processed=True)
+            await self._end_subscription(None, None)
         else:
             self._core.forget_subscription(self._now_ms())
 
@@ -217,11 +220,11 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         """Same as ``unsubscribe``, for manually assigned partitions."""
         await self.unsubscribe()
 
-    async def _end_subscription(self, timeout_ms: int | None, *, processed: bool) -> None:
+    async def _end_subscription(
+        self, timeout_ms: int | None, leaving: BaseException | None
+    ) -> None:
         core = self._core
         limit_ms = self._config.request_timeout_ms if timeout_ms is None else timeout_ms
-        if processed and not core.is_processing:
-            core.delivery.mark_processed()
         # The listener's exception is raised last. Otherwise the member would keep partitions that
         # it no longer reads.
         failures: list[BaseException] = []
@@ -240,6 +243,8 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         core.commit_processed(names, self._now_ms())
         self._pump()
         await self._wait(lambda: not core.commits.pending(), limit_ms)
+        if not isinstance(leaving, Exception):
+            core.warn_of_uncommitted()
         core.forget_subscription(self._now_ms())
         self._pump()
         await self._wait(lambda: core.left, min(limit_ms, _LEAVE_MS_MAX))
@@ -256,7 +261,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._close(milliseconds(exit_timeout(error)), processed=kind is None)
+        await self._close(milliseconds(exit_timeout(error)), error)
 
     # --- subscription -------------------------------------------------------------------------
 
@@ -334,14 +339,12 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord[V]]:
         """Iterate over records indefinitely. Raises partition and group errors."""
-        transactions = self._core.transaction_offsets
-        loop = transactions.begin_loop()
         while True:
             iterator = await self._poll(self._core.delivery.iterate, None)
             assert iterator is not None
             now = Real.monotonic
             yield_at = now() + YIELD_INTERVAL_S
-            for record in loop.watch(iterator) if transactions.is_watching else iterator:
+            for record in iterator:
                 yield record
                 if now() >= yield_at:
                     await self._check_session()
@@ -378,14 +381,10 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         This waits up to ``timeout_ms`` for the first record, or indefinitely if that is None. It
         returns at most ``max_records`` records, which defaults to max.poll.records.
         """
-        limit = self._config.max_poll_records if max_records is None else max_records
+        limit = self._max_poll_records if max_records is None else max_records
         take = partial(self._core.delivery.take, limit)
         # A call for no records only handles the pending events.
-        records = await self._poll(take, timeout_ms if limit > 0 else 0)
-        if records and self._core.transaction_offsets.is_watching:
-            lists = self._core.transaction_offsets.watch(list(records.values()))
-            return dict(zip(records, lists, strict=True))
-        return records or {}
+        return await self._poll(take, timeout_ms if limit > 0 else 0) or {}
 
     async def consume(
         self, num_messages: int = 1, timeout: float | None = None
@@ -399,11 +398,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         take_rest = partial(delivery.take, num_messages)
         # A call for no records only handles the pending events.
         timeout_ms = milliseconds(timeout) if num_messages > 0 else 0
-        found = await self._poll(take, timeout_ms, take_rest)
-        return self._watched(_as_list(found))
-
-    def _watched[T](self, items: list[T]) -> list[T]:
-        return self._core.transaction_offsets.watch([items])[0]
+        return _as_list(await self._poll(take, timeout_ms, take_rest))
 
     async def consume_batch(self, timeout: float | None = None) -> ConsumerBatch[V] | None:
         """Return the records of one batch as columns, without creating an object per record.
@@ -426,11 +421,11 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         Pass ``keys=False`` or ``headers=False`` to skip decoding that column, which may then be
         None. Returns an empty list after ``timeout`` seconds. The default is no time limit.
         """
-        take, limit = self._core.delivery.take_batches, self._config.max_poll_records
+        take, limit = self._core.delivery.take_batches, self._max_poll_records
         batches = await self._poll(
             lambda: take(limit, keys=keys, headers=headers) or None, milliseconds(timeout)
         )
-        return self._watched(batches or [])
+        return batches or []
 
     async def consume_arrow(self, timeout: float | None = None, *, decode: bool = False) -> Any:
         """Like ``consume_batch``, but decode the batch directly into a ``pyarrow.RecordBatch``.
@@ -710,8 +705,8 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         """Commit offsets. The default is the current position in every assigned partition.
 
         A committed offset is the offset of the next record to process. If you pass a record, as
-        ``offsets`` or as ``message``, the offset after that record is committed. To commit a lower
-        offset than before, ``seek`` to it first.
+        ``offsets`` or as ``message``, the offset after that record is committed. The records before
+        the offsets count as processed. To commit a lower offset than before, ``seek`` to it first.
 
         Raises the error of the first offset that could not be committed. With
         ``asynchronous=True``, the call does not wait for the result, and failures are logged
@@ -808,7 +803,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
 
     # --- for transactional producers; see TransactionInput ----------------------------------------
 
-    def _attach_to_producer(self, last_abort: int) -> Activity:
+    def _attach_to_producer(self, last_abort: int) -> None:
         if self._processing is not None:
             raise InvalidRequestError(
                 "Consumer.process() commits the offsets; for transactions, use Producer.process()"
@@ -816,17 +811,23 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
         check_config(self._config)
         self._core.delivery.update_position()
         self._core.transaction_offsets.attached(last_abort)
-        return self._core.transaction_offsets.activity
 
-    def _take_offsets(self, offsets: OffsetsInput | None, *, ends_block: bool) -> GroupOffsets:
+    def _take_offsets(self, offsets: OffsetsInput | None) -> GroupOffsets:
         if self._started:
             self._client.check_usable()
-        return self._core.transaction_input(_as_offsets(offsets), ends_block=ends_block)
+        return self._core.transaction_input(_as_offsets(offsets))
 
-    async def _poll_records(self, limit: int | None, timeout_ms: int) -> list[ConsumerRecord]:
-        count = min(limit or self._config.max_poll_records, self._config.max_poll_records)
-        found = await self._poll(partial(self._core.delivery.take, count), timeout_ms)
-        return _as_list(found)
+    async def _begin_block(
+        self, max_records: int | None, timeout: float | None
+    ) -> list[ConsumerRecord]:
+        core = self._core
+        core.delivery.update_position()
+        core.transaction_offsets.check_new_block()
+        take = partial(core.delivery.take, max_records or self._max_poll_records)
+        records = _as_list(await self._poll(take, milliseconds(timeout)))
+        core.delivery.withdraw()  # A blocking consumer could otherwise read on without a poll.
+        core.transaction_offsets.block = records
+        return records
 
     def _give_back(self, records: list[ConsumerRecord]) -> None:
         self._core.give_back(records)

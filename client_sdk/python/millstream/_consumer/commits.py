@@ -232,7 +232,7 @@ def _note_results(
         if error is not None:
             partition.has_failed_commit = True
         elif partition.topic_id == topic_id:
-            partition.committed = offset.offset
+            partition.committed = partition.accounted = offset.offset
         if not ticket.rewinds(name):
             continue
         if error is None:

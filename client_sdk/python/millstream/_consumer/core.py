@@ -8,7 +8,7 @@ calls ``end_poll``.
 This module does no I/O, and receives the monotonic time as ``now_ms``. It is not thread-safe.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 
 from millstream._client.cluster import ClusterCache, ClusterChange
@@ -33,7 +33,6 @@ from millstream._consumer.effects import (
 )
 from millstream._consumer.offset_lookups import EARLIEST, OffsetLookups
 from millstream._consumer.offset_renewals import OffsetRenewals
-from millstream._consumer.poll_progress import Item
 from millstream._consumer.rebalance_events import RebalanceEvents
 from millstream._consumer.schema_lookups import SchemaLookups
 from millstream._consumer.starting_offsets import StartingOffsets
@@ -53,7 +52,7 @@ from millstream._fetch.decode import Deserializers, SchemaPending
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.nearest import FetchSource, choose_source
 from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
-from millstream._fetch.records import Headers
+from millstream._fetch.records import ConsumerRecord, Headers
 from millstream._fetch.response import FetchedEntry
 from millstream._fetch.session import FetchLimits, FetchSession
 from millstream._group.commits import CommitTicket, OffsetsToCommit, offset_messages
@@ -112,22 +111,27 @@ class ConsumerCore:
             config.request_timeout_ms,
             read_committed=read_committed,
         )
+        self.group = GroupSession(group_config(config), make_error)
+        self.commits = CommitSender(self.fetcher, self.group, config, make_error)
         self.starting_offsets = StartingOffsets(
             self.fetcher,
             self.lookups,
             group_id=config.group_id,
-            reset_policy=config.auto_offset_reset,
+            reset_policy=config.reset_policy,
             backoff_ms=config.retry_backoff_ms,
             call_timeout_ms=config.request_timeout_ms,
+            commit=lambda offsets, now_ms: self.commits.commit(
+                offsets, self._is_member, now_ms, now_ms + config.request_timeout_ms
+            ),
+            pending_commits=self.commits.pending,
         )
-        self.group = GroupSession(group_config(config), make_error)
-        self.commits = CommitSender(self.fetcher, self.group, config, make_error)
-        self.starting_offsets.pending_commits = self.commits.pending
         self.auto_commit = AutoCommit(self.commits, self.fetcher, self.delivery, config)
         self._renewals = OffsetRenewals(config.group_id)
-        self.transaction_offsets = TransactionOffsets(self.fetcher.partitions, config)
+        self.transaction_offsets = TransactionOffsets(self.fetcher.partitions)
         # True during ``process``, where only the handler's return makes a record processed.
         self.is_processing = False
+        # True while the subscription ends, and ``commit`` declares no further record processed.
+        self._is_ending = False
         # True during a producer's ``process``, which calls the deserializers itself.
         self.defers_deserializers = False
         # Set when the consumer cannot continue in its group.
@@ -252,13 +256,14 @@ class ConsumerCore:
         self.group.leave(now_ms, for_good=False)
         self.subscription = Subscription()
         self.rebalance_events.clear()
-        self.fatal = None
+        self.fatal, self._is_ending = None, False
         self.denials.pending.clear()
         self._vanished.clear()
         self._changed = True
 
     def revoke_all(self) -> RebalanceEvent | None:
         """Stop delivering records. Returns the application's event if it has any partitions."""
+        self._is_ending = True
         self.delivery.withdraw()
         self.fetcher.revoke(list(self.fetcher.partitions))
         return self.rebalance_events.revoke_all()
@@ -293,7 +298,6 @@ class ConsumerCore:
                 ]
                 self._vanished.update((name, self.fetcher.partitions[name]) for name in gone)
                 self._end_partitions(gone)
-                self.subscription.seen_topics.discard(topic.name)
             self._read_all(now_ms)
         self._changed = True
 
@@ -358,13 +362,13 @@ class ConsumerCore:
                 self.fetcher.seek(partition, None)
             self.fetcher.set_topic_id(partition, topic.topic_id)
             if before:
-                cause = OffsetOutOfRangeError(f"topic {name.topic} was deleted and recreated")
-                self.starting_offsets.reset(partition, now_ms, cause)
+                self.starting_offsets.recreated(partition, now_ms)
             elif partition.phase is FetchPhase.AWAITING and not partition.seeks:
                 self.starting_offsets.begin(partition, now_ms)
 
     def _read_all(self, now_ms: int) -> None:
-        """Read all partitions of the topics. Partitions added later start at their first record."""
+        """Read all partitions of the topics. Those that are added later, also by recreating their
+        topic, start at their first record."""
         seen = self.subscription.seen_topics
         added = []
         for topic_name in sorted(self.subscription.topics):
@@ -418,9 +422,9 @@ class ConsumerCore:
     def seek(self, name: TopicPartition, position: OffsetAndEpoch) -> None:
         """Read a partition from an offset."""
         partition = self.partition(name)
+        self.transaction_offsets.sought(partition, position.offset)
         self.delivery.forget(partition.name)
         self.starting_offsets.forget(partition.name)
-        self.transaction_offsets.sought(partition)
         partition.seeks += 1
         self.commits.sought(partition, self._is_member)
         self.fetcher.seek(partition, position)
@@ -432,7 +436,7 @@ class ConsumerCore:
         """
         partition = self.partition(name)
         self.delivery.forget(partition.name)
-        self.transaction_offsets.sought(partition)
+        self.transaction_offsets.sought(partition, None)
         if position is None:
             partition.seeks += 1
             self.fetcher.seek(partition, None)
@@ -462,6 +466,9 @@ class ConsumerCore:
     ) -> CommitTicket:
         """Commit the given offsets, or with None the positions of all partitions.
 
+        The records before them count as processed. In ``process``, and in a listener while the
+        subscription ends, None stands only for the records that already do.
+
         Without offsets, this raises UnknownMemberError if partitions were lost and the application
         has not been notified yet. Raises InvalidTransactionStateError once a transaction has used
         this consumer.
@@ -475,12 +482,16 @@ class ConsumerCore:
                 f"this member lost {places}; their new owners will read the uncommitted records "
                 "again"
             )
-        if offsets is None and self.is_processing:
+        if offsets is None and (self.is_processing or self._is_ending):
             offsets = self.commits.processed_offsets()
         chosen = self.commits.consumed_offsets() if offsets is None else offsets
         ticket = self.commits.commit(
             self._with_topic_ids(chosen), self._is_member, now_ms, deadline_ms
         )
+        if not self.is_processing:
+            for name in chosen.keys() & self.fetcher.partitions.keys():
+                offset, _, epoch = chosen[name]
+                self.fetcher.partitions[name].declare_processed(OffsetAndEpoch(offset, epoch))
         self._changed = True
         return ticket
 
@@ -528,57 +539,37 @@ class ConsumerCore:
     def rewind(self, now_ms: int) -> None:
         """Return all partitions to their committed offsets, because a transaction was aborted."""
         self.delivery.withdraw()
-        self.transaction_offsets.rewinding(self.delivery.iterated, in_poll=self.group.polling)
+        self.transaction_offsets.rewinding(in_poll=self.group.polling)
         for partition in self.fetcher.partitions.values():
-            self._rewind_partition(partition, now_ms)
+            partition.sent = None
+            if partition.position is not None:
+                partition.seeks += 1
+                self.fetcher.seek(partition, None)
+                partition.rewinding = True
+                if not partition.revoked:
+                    self.starting_offsets.begin(partition, now_ms)
         self.delivery.mark_processed()
-
-    def _rewind_partition(self, partition: FetchedPartition, now_ms: int) -> None:
-        partition.sent = None
-        if partition.position is not None:
-            partition.seeks += 1
-            self.fetcher.seek(partition, None)
-            partition.rewinding = True
-            if not partition.revoked:
-                self.starting_offsets.begin(partition, now_ms)
-        partition.accounted = None
         self._changed = True
 
-    def _skip_failed_record(self, now_ms: int) -> None:
-        """Make a seek past the record that has aborted a transaction skip only that record.
-
-        The abort has also dropped the output of the records before it.
-        """
-        if (failed := self.transaction_offsets.take_skipped()) is not None:
-            partition = failed.partition
-            self._rewind_partition(partition, now_ms)
-            partition.origin = failed.origin
-            committed = partition.committed or 0
-            partition.skipped = {offset for offset in partition.skipped if offset >= committed}
-            partition.skipped.add(failed.offset)
-
-    def give_back(self, items: Sequence[Item]) -> None:
-        """Deliver the last records of a poll again, because they were not processed."""
-        for partition, position in self.transaction_offsets.positions_before(items):
-            self.delivery.withdraw((partition.name,))
+    def give_back(self, records: Sequence[ConsumerRecord]) -> None:
+        """Deliver the last records of a block again, because they were not processed."""
+        for partition, position in self.transaction_offsets.positions_before(records):
             self.fetcher.seek(partition, position)
-            self._changed = True
+        self._changed = True
 
     def transaction_input(
-        self, given: Mapping[TopicPartition, OffsetAndMetadata] | None, *, ends_block: bool
+        self, given: Mapping[TopicPartition, OffsetAndMetadata] | None
     ) -> GroupOffsets:
         """Take the offsets for a transaction; see ``TransactionOffsets.take``."""
         self.delivery.update_position()
-        if ends_block:
-            self.give_back(self.transaction_offsets.take_left_in_block())
         # The offset of a deleted topic would make every transaction fail.
         idle = [
             name
             for name, partition in self.fetcher.partitions.items()
-            if given is None and partition.is_accounted and name.topic not in self._cluster.topics
+            if name.topic not in self._cluster.topics and not partition.has_uncommitted
         ]
-        offsets = self.transaction_offsets.take(given, ends_block=ends_block)
-        for name in idle:
+        offsets = self.transaction_offsets.take(given)
+        for name in idle if given is None else ():
             if offsets.pop(name, None) is not None:
                 self.fetcher.partitions[name].sent = None
         return self.group_offsets(offsets)
@@ -587,15 +578,11 @@ class ConsumerCore:
 
     def begin_poll(self, now_ms: int) -> None:
         """Begin a poll, which marks all records of earlier polls as processed."""
+        self.transaction_offsets.polled()
         self.delivery.mark_processed()
         self.fetcher.recycler.begin_poll()
         if not self.config.group_id:
             return
-        transactions = self.transaction_offsets
-        if transactions.is_watching:
-            self.give_back(transactions.take_abandoned())
-            self._skip_failed_record(now_ms)
-        transactions.polled()
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
         if self.auto_commit.commit_if_due(self._is_member, now_ms):
@@ -622,9 +609,24 @@ class ConsumerCore:
         self.auto_commit.commit_now(names, self._is_member, now_ms)
         self._changed = True
 
+    def warn_of_uncommitted(self) -> None:
+        """Log one warning if the group will receive delivered records again. This changes nothing,
+        so any thread may call it."""
+        if not self.commits.possible or self.is_processing or self.transaction_offsets.is_attached:
+            return
+        if names := self.delivery.uncommitted():
+            _offsets_log.warning(
+                "the consumer has stopped without committing the last records that it delivered "
+                "from %s, so group %r will receive them again; call commit() once they are "
+                "processed",
+                _describe(names),
+                self.config.group_id,
+            )
+
     def undo_poll(self) -> None:
         """Redeliver the records of this poll, which the application did not receive."""
         self.delivery.undo()
+        self.transaction_offsets.block = None
         self._changed = True
 
     def end_poll(self, now_ms: int) -> None:
@@ -716,9 +718,10 @@ class ConsumerCore:
         return self._changed or self.fetcher.changed
 
     def _collect_effects(self, now_ms: int) -> None:
+        self.starting_offsets.commit_chosen(now_ms)
         self._drain_group(now_ms)
         for partition, error in self.fetcher.take_out_of_range():
-            self.starting_offsets.reset(partition, now_ms, error)
+            self.starting_offsets.out_of_range(partition, error, now_ms)
         assigned = self.fetcher.partitions if self.subscription.mode is Mode.ASSIGNED else {}
         for call in (
             self.starting_offsets.take(now_ms),
@@ -813,7 +816,7 @@ class ConsumerCore:
         return self.group.state in (GroupState.IDLE, GroupState.FAILED, GroupState.POLL_TIMED_OUT)
 
 
-def _describe(partitions: Owned) -> str:
+def _describe(partitions: Collection[TopicPartition]) -> str:
     """A short description for the log."""
     first = min(partitions)
     more = f" and {len(partitions) - 1} more partitions" if len(partitions) > 1 else ""

@@ -4,7 +4,7 @@ Records count as processed when the application asks for more. During an iterati
 except the last one counts as processed. This module does no I/O.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator
 from functools import partial
 from typing import Any
 
@@ -29,7 +29,7 @@ class RecordDelivery:
         self.iterated: FetchedPartition | None = None
         self._touched: dict[TopicPartition, FetchedPartition] = {}
         # The chunks that this poll has taken, in order, each with the position after it.
-        self._taken: list[tuple[FetchedPartition, Sequence[ConsumerRecord], OffsetAndEpoch]] = []
+        self._taken: list[tuple[FetchedPartition, list[ConsumerRecord], OffsetAndEpoch]] = []
 
     @property
     def has_ready(self) -> bool:
@@ -38,6 +38,16 @@ class RecordDelivery:
         return self.chunk is not None or bool(
             ready and any(partition.deliverable for partition in ready)
         )
+
+    def uncommitted(self) -> set[TopicPartition]:
+        """Return the partitions with delivered records that are not committed."""
+        partitions = self._fetcher.partitions.copy()
+        names = {name for name, partition in partitions.items() if partition.has_uncommitted}
+        chunk = self.chunk
+        count = 0 if chunk is None else chunk.delivered()
+        if chunk and count and chunk.records[count - 1].offset >= chunk.partition.accounted:
+            names.add(chunk.partition.name)
+        return names
 
     def mark_processed(self) -> None:
         """Record that the application has processed all delivered records."""
@@ -68,6 +78,7 @@ class RecordDelivery:
             if partition.processed is None or processed.offset > partition.processed.offset:
                 partition.processed = processed
         partition.position = chunk.position_at(count)
+        partition.delivered_end = chunk.records[count - 1].offset + 1
         if done and len(self._touched) > 1:
             # The blocking consumer has asked for more without a poll, so its last list is finished.
             self._mark_others_processed(partition)
@@ -99,7 +110,7 @@ class RecordDelivery:
         """Rewind to the last processed records, so that the later ones are delivered again."""
         self.withdraw()
         for partition, records, after in reversed(self._taken):
-            self._fetcher.put_back(partition, RecordChunk(partition, list(records), after))
+            self._fetcher.put_back(partition, RecordChunk(partition, records, after))
             partition.position = partition.processed
             self._touched.pop(partition.name, None)
         self._taken.clear()
@@ -155,8 +166,7 @@ class RecordDelivery:
                 partition = chunk.partition
                 out.setdefault(partition.name, []).extend(records)
                 if partition.position is not None:
-                    # A list could be mistaken for the application's (see ``virtual_loops``).
-                    self._taken.append((partition, tuple(records), partition.position))
+                    self._taken.append((partition, records, partition.position))
         return out or None
 
     def take_columns(self) -> ConsumerBatch[Any] | None:
@@ -193,7 +203,7 @@ class RecordDelivery:
         if taken is None:
             return None, 0
         partition, columns, position, size = taken
-        partition.position = position
+        partition.position, partition.delivered_end = position, position.offset
         self._touched[partition.name] = partition
         return columns, size
 

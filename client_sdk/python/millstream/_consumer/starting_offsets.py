@@ -1,19 +1,24 @@
 """Determines where to start reading: at the committed offset, or according to auto.offset.reset.
 
+In a group, ``latest`` chooses only the first start. Its position is committed before any record is
+delivered, because a successor would otherwise choose a later one, and skip the records between.
+
 This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
 import math
 import shlex
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 
 from millstream._client import methods
 from millstream._client.commit_basis import CommitBasis
-from millstream._client.offsets import TopicPartition
+from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._consumer.effects import UnaryCall
 from millstream._consumer.offset_lookups import EARLIEST, LATEST, OffsetLookups
 from millstream._errors import (
+    InvalidCommitOffsetError,
     MillstreamError,
     NoCommittedOffsetError,
     OffsetOutOfRangeError,
@@ -21,7 +26,7 @@ from millstream._errors import (
 )
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
-from millstream._group.commits import CommitTicket
+from millstream._group.commits import CommitTicket, OffsetsToCommit
 from millstream._group.ownership import by_topic
 from millstream._loggers import get_logger
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
@@ -44,7 +49,11 @@ class StartingOffsets:
         reset_policy: str,
         backoff_ms: int,
         call_timeout_ms: int,
+        commit: Callable[[OffsetsToCommit, int], CommitTicket],
+        pending_commits: Callable[[], Iterable[CommitTicket]],
     ) -> None:
+        """``commit`` receives offsets and the time. ``pending_commits`` returns the consumer's
+        commits that are not done."""
         self._fetcher = fetcher
         self._lookups = lookups
         self._group_id = group_id
@@ -53,10 +62,16 @@ class StartingOffsets:
         self._call_timeout_ms = call_timeout_ms
         # Receives the error of a denied request, and the time.
         self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
-        # Returns the consumer's commits that are not done.
-        self.pending_commits: Callable[[], Iterable[CommitTicket]] = tuple
+        self._commit = commit
+        self._pending_commits = pending_commits
+        #: False if the position that ``latest`` chooses is not committed.
+        self.commits_latest = bool(group_id)
         # Partitions that wait for their committed offset.
         self._wanted: dict[TopicPartition, FetchedPartition] = {}
+        # The offsets that ``latest`` has chosen, until they are committed.
+        self._chosen: dict[FetchedPartition, int] = {}
+        # Those whose commit is due.
+        self._due: list[FetchedPartition] = []
         self._under_way = False
         self._retry_at_ms = 0
         # When to warn about the pending offsets that delay the start, or None if there are none.
@@ -101,37 +116,92 @@ class StartingOffsets:
                     details={"partition": place},
                 )
             )
+        elif self._reset_policy == "none":
+            place = f"{name.topic}-{name.partition}"
+            text = f"{place} has no committed offset, and auto.offset.reset is none"
+            partition.fail(NoCommittedOffsetError(text))
+        elif self._reset_policy == "latest" and self.commits_latest:
+            self.look_up(partition, LATEST, now_ms, partial(self._choose, partition))
         else:
-            self.reset(partition, now_ms)
+            self.look_up(partition, _POLICIES[self._reset_policy], now_ms)
 
-    def reset(
-        self, partition: FetchedPartition, now_ms: int, cause: OffsetOutOfRangeError | None = None
-    ) -> None:
-        """Apply auto.offset.reset; ``none`` makes the partition fail."""
-        position = _POLICIES.get(self._reset_policy)
-        place = f"{partition.name.topic}-{partition.name.partition}"
-        if position is not None:
-            if cause is not None:
-                _log.warning(
-                    "%s: %s; continuing at the %s offset (auto.offset.reset), so records may be"
-                    " skipped or read again",
-                    place,
-                    cause.message,
-                    self._reset_policy,
-                )
-            self.look_up(partition, position, now_ms)
+    def _choose(self, partition: FetchedPartition, offset: int) -> None:
+        if not partition.revoked:
+            self._chosen[partition] = offset
+            self._due.append(partition)
+
+    def commit_chosen(self, now_ms: int) -> None:
+        """Commit the offsets that ``latest`` has chosen, and start their partitions afterwards."""
+        if not self._due:
+            return
+        due, self._due = self._due, []
+        chosen = {each: self._chosen[each] for each in due if each in self._chosen}
+        offsets = {each.name: (each.topic_id, OffsetAndMetadata(chosen[each])) for each in chosen}
+
+        def done(ticket: CommitTicket) -> None:
+            for partition in filter(self._chosen.__contains__, chosen):
+                error = ticket.errors.get(partition.name)
+                if error is None:
+                    self._fetcher.seek(partition, OffsetAndEpoch(self._chosen.pop(partition)))
+                elif isinstance(error, InvalidCommitOffsetError):  # There is an offset by now.
+                    self._wanted[partition.name] = partition
+                else:
+                    self._wanted[partition.name] = partition
+                    self._failed([partition], error, now_ms)
+
+        ticket = self._commit(offsets, now_ms)
+        if ticket.done:
+            done(ticket)
         else:
-            partition.fail(
-                cause
-                or NoCommittedOffsetError(
-                    f"{place} has no committed offset, and auto.offset.reset is none"
+            ticket.listeners.append(done)
+
+    def recreated(self, partition: FetchedPartition, now_ms: int) -> None:
+        """Read the new topic of an assigned partition from its beginning."""
+        text = f"topic {partition.name.topic} was deleted and recreated"
+        if self._reset_policy == "none":
+            partition.fail(OffsetOutOfRangeError(text))
+        else:
+            _log.warning("%s; reading partition %d from its start", text, partition.name.partition)
+            self.look_up(partition, EARLIEST, now_ms)
+
+    def out_of_range(
+        self, partition: FetchedPartition, cause: OffsetOutOfRangeError, now_ms: int
+    ) -> None:
+        """Continue at the log start if the position was deleted, and apply auto.offset.reset if it
+        is beyond the log end. With ``none``, the partition fails."""
+        if self._reset_policy == "none":
+            partition.fail(cause)
+            return
+        if partition.position is None or partition.phase is not FetchPhase.AWAITING:
+            return  # The application has done a seek since.
+        place, offset = f"{partition.name.topic}-{partition.name.partition}", partition.position[0]
+
+        def found(start: int) -> None:
+            if offset < start:
+                _log.warning(
+                    "%s: the records at the offsets %d to %d were deleted before they were read; "
+                    "continuing at the log start",
+                    *(place, offset, start - 1),
                 )
-            )
+                self._fetcher.seek(partition, OffsetAndEpoch(start))
+            else:
+                _log.warning(
+                    "%s: %s; continuing at the %s offset (auto.offset.reset)",
+                    *(place, cause.message, self._reset_policy),
+                )
+                self.look_up(partition, _POLICIES[self._reset_policy], now_ms)
+
+        self.look_up(partition, EARLIEST, now_ms, found)
 
     def look_up(
-        self, partition: FetchedPartition, position: broker_service_pb2.Position, now_ms: int
+        self,
+        partition: FetchedPartition,
+        position: broker_service_pb2.Position,
+        now_ms: int,
+        use: Callable[[int], None] | None = None,
     ) -> None:
-        """Seek to the earliest offset, the latest offset, or a timestamp.
+        """Seek to the earliest offset, the latest offset, or a timestamp. With ``use``, pass the
+        offset to that function instead.
 
         A timestamp after the last record resolves to the latest offset.
         """
@@ -153,6 +223,8 @@ class StartingOffsets:
                 partition.fail(error or NoCommittedOffsetError("no offset was found"))
             elif not answer.HasField("offset"):
                 self.look_up(partition, LATEST, now_ms)
+            elif use is not None:
+                use(answer.offset)
             else:
                 self._fetcher.seek(partition, OffsetAndEpoch(answer.offset))
 
@@ -163,6 +235,8 @@ class StartingOffsets:
     def forget(self, name: TopicPartition) -> None:
         """Cancel the lookup for a partition that was unassigned or has received a position."""
         self._wanted.pop(name, None)
+        if (partition := self._fetcher.partitions.get(name)) is not None:
+            self._chosen.pop(partition, None)
         self._invalidated.discard(name)
 
     def next_tick_ms(self) -> int | None:
@@ -173,7 +247,7 @@ class StartingOffsets:
         """True if offsets are wanted, and no pending commit would make the response outdated."""
         if not self._wanted or self._under_way:
             return False
-        return all(self._wanted.keys().isdisjoint(each.offsets) for each in self.pending_commits())
+        return all(self._wanted.keys().isdisjoint(each.offsets) for each in self._pending_commits())
 
     def take(self, now_ms: int) -> UnaryCall | None:
         """Return the request for committed offsets that is due."""
@@ -203,17 +277,22 @@ class StartingOffsets:
             if response is not None:
                 self._warn_at_ms = None
                 self._start(waiting, response.offsets, now_ms)
-            elif error is not None and error.retriable:
-                self._retry_at_ms = now_ms + max(self._backoff_ms, error.retry_after_ms)
-            elif error is not None and is_denial(error):
-                self._retry_at_ms = now_ms + DENIAL_PAUSE_MS
-                self.on_denied(error, now_ms)
             elif error is not None:
-                for partition in waiting:
-                    self._wanted.pop(partition.name, None)
-                    partition.fail(error)
+                self._failed(waiting, error, now_ms)
 
         return UnaryCall(methods.FETCH_OFFSETS, request, True, self._call_timeout_ms, answered)
+
+    def _failed(self, waiting: list[FetchedPartition], error: MillstreamError, now_ms: int) -> None:
+        """Ask for the committed offsets again after a pause, or fail their partitions."""
+        if error.retriable:
+            self._retry_at_ms = now_ms + max(self._backoff_ms, error.retry_after_ms)
+        elif is_denial(error):
+            self._retry_at_ms = now_ms + DENIAL_PAUSE_MS
+            self.on_denied(error, now_ms)
+        else:
+            for partition in waiting:
+                self._wanted.pop(partition.name, None)
+                partition.fail(error)
 
     def _note_pending(self, now_ms: int) -> None:
         """Warn once if an open transaction keeps the consumer from starting."""
@@ -244,8 +323,11 @@ class StartingOffsets:
             committed = known.get(partition.key) or known.get(partition.name)
             partition.basis = CommitBasis(0 if committed is None else committed.generation)
             if committed is None and partition.rewinding and partition.origin is not None:
-                # With auto.offset.reset=latest, a reset would skip the aborted records.
+                # The application has chosen that position with a seek, or a reset has.
                 self._fetcher.seek(partition, partition.origin)
+                continue
+            if committed is None and partition in self._chosen:
+                self._due.append(partition)  # The earlier commit has failed.
                 continue
             if committed is None:
                 self._begin_uncommitted(partition, now_ms)

@@ -1,5 +1,6 @@
 """``Consumer``: reads records, blocking the calling thread."""
 
+import sys
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from operator import length_hint
@@ -51,17 +52,9 @@ class _LoopThreadConsumer(AsyncConsumer):
         await self._poll(self._core.delivery.iterate, timeout_ms)
         return self.chunk
 
-    def poll_limit(self, max_records: int | None) -> int:
-        """Return the maximum number of records that a call may return."""
-        return self._config.max_poll_records if max_records is None else max_records
-
     async def check_session(self) -> None:
         """Stop the iteration if the session has ended."""
         await self._check_session()
-
-    async def end(self, timeout_ms: int | None, *, processed: bool) -> None:
-        """Close the consumer. ``processed`` says that the last record has been processed."""
-        await self._close(timeout_ms, processed=processed)
 
     def undo(self) -> None:
         """Redeliver the records of the last poll, which the application did not receive."""
@@ -116,8 +109,8 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
     The values of a ``Topic`` arrive as instances of its class. One that cannot be decoded raises
     UndecodableRecordError, like the exception of a deserializer.
 
-    With auto-commit, a record counts as processed when you request the next one. If an exception
-    exits the ``with`` block, the last record is not committed.
+    A record counts as processed once you ask for more records or call ``commit``. Auto-commit and
+    ``close`` commit only processed records, so call ``commit`` after the last one.
     """
 
     def __init__(
@@ -132,7 +125,7 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
             _LoopThreadConsumer(*topics, config=config, clock=clock, chance=chance, **options)
         )
         self._group_id = self._client._group_id
-        self._transaction_offsets = self._client._core.transaction_offsets
+        self._max_poll_records = self._client._max_poll_records
         self._thread = LoopThread()
         self._thread.end_with(self)
         # Until this time, buffered records are returned without a call to the loop thread.
@@ -160,16 +153,13 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
             self.close()
 
     def close(self, timeout: float | None = None) -> None:
-        """Commit if auto-commit is enabled, leave the group, and disconnect.
+        """Commit the processed records if auto-commit is enabled, leave the group, and disconnect.
 
-        This calls the listener's ``on_revoke``. ``timeout`` limits the wait for all pending
-        commits, in seconds, and defaults to request.timeout.ms. It is safe to call this more than
-        once.
+        The records of the last poll are not processed unless you have called ``commit``, not even
+        in the listener's ``on_revoke``. ``timeout`` limits the wait for all pending commits, in
+        seconds, and defaults to request.timeout.ms. It is safe to call this more than once.
         """
-        self._close(None if timeout is None else int(timeout * 1000), processed=True)
-
-    def _close(self, timeout_ms: int | None, *, processed: bool) -> None:
-        self._thread.end(self._client.end(timeout_ms, processed=processed))
+        self._thread.end(self._client._close(milliseconds(timeout), sys.exception()))
 
     def on_fork(self) -> None:
         """Drop the buffered records in a forked child, because the parent processes them."""
@@ -186,7 +176,7 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self._close(milliseconds(exit_timeout(error)), processed=kind is None)
+        self._thread.end(self._client._close(milliseconds(exit_timeout(error)), error))
 
     # --- subscription ---------------------------------------------------------------------------
 
@@ -223,14 +213,17 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
     _attach_to_producer = on_loop(AsyncConsumer._attach_to_producer)
     _take_offsets = on_loop(AsyncConsumer._take_offsets)
     _group_offsets = on_loop(AsyncConsumer._group_offsets)
-    _poll_records = blocking(AsyncConsumer._poll_records, undo=_LoopThreadConsumer.undo)
+    _begin_block = blocking(AsyncConsumer._begin_block, undo=_LoopThreadConsumer.undo)
     _give_back = on_loop(AsyncConsumer._give_back)
     _use_deserializers = on_loop(AsyncConsumer._use_deserializers)
     _deserializer = on_loop(AsyncConsumer._deserializer)
     _is_typed = on_loop(AsyncConsumer._is_typed)
     _rewind = on_loop(AsyncConsumer._rewind)
 
-    # --- for `store_offsets` of confluent-kafka's API ---------------------------------------------
+    # --- for confluent-kafka's API ----------------------------------------------------------------
+
+    def _keep_latest_uncommitted(self) -> None:
+        self._client._core.starting_offsets.commits_latest = False
 
     def _commit_stored_offsets_automatically(self) -> None:
         self._client._core.auto_commit.enable_for_stored_offsets()
@@ -290,13 +283,11 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
 
     def __iter__(self) -> Iterator[ConsumerRecord[V]]:
         """Iterate over records indefinitely. Raises partition and group errors."""
-        transactions = self._transaction_offsets
-        loop = transactions.begin_loop()
         while True:
             chunk = self._next_chunk(None)
             iterator = iter(()) if chunk is None else chunk.iterator
             check_at, now = self._check_at, Real.monotonic
-            for record in loop.watch(iterator) if transactions.is_watching else iterator:
+            for record in iterator:
                 yield record
                 if now() >= check_at:
                     self._thread.run(self._client.check_session())
@@ -342,7 +333,8 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
         This waits up to ``timeout_ms`` for the first record, or indefinitely if that is None. It
         returns at most ``max_records`` records, which defaults to max.poll.records.
         """
-        chunk, limit = self._buffered(), self._client.poll_limit(max_records)
+        chunk = self._buffered()
+        limit = self._max_poll_records if max_records is None else max_records
         if chunk is not None and limit > 0 and (records := self._take(chunk, limit)):
             return {chunk.partition.name: records}
         found = self._client.getmany(timeout_ms=timeout_ms, max_records=max_records)
@@ -379,18 +371,13 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
 
     def _buffered(self) -> RecordChunk | None:
         """Return the buffered records, or None if a call to the loop thread is due."""
-        self._transaction_offsets.loop.current = None
-        if (progress := self._transaction_offsets.progress) is not None:
-            if progress.is_interrupted:
-                return None
-            self._transaction_offsets.progress = None
         return self._client.chunk if Real.monotonic() < self._check_at else None
 
     def _take(self, chunk: RecordChunk, count: int) -> list[ConsumerRecord]:
         """Take buffered records. If this is interrupted, they remain buffered."""
         left = length_hint(chunk.iterator)
         try:
-            return self._client._watched(chunk.take_more(count))
+            return chunk.take_more(count)
         except BaseException:
             chunk.go_back(left)
             raise

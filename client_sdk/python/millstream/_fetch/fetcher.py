@@ -139,7 +139,6 @@ class Fetcher:
         partition.topic_id = topic_id
         # The committed offset belonged to the deleted topic.
         partition.committed = partition.sent = partition.origin = None
-        partition.skipped.clear()
         self._by_key[partition.key] = partition
 
     def unassign(self, name: TopicPartition) -> None:
@@ -556,9 +555,7 @@ class Fetcher:
         position = self._advance(partition, start, decoded)
         if decoded.failure is not None:
             partition.buffer.appendleft(BufferedFailure(decoded.failure))
-        if skipped := partition.skipped:
-            decoded.records[:] = [item for item in decoded.records if item.offset not in skipped]
-        elif decoded.records and partition.buffer and check_schemas is None:
+        if decoded.records and partition.buffer and check_schemas is None:
             position = self._add_following(partition, decoded, position)
         if is_typed:
             partition.buffer.appendleft(typed := TypedRecords(decoded.records, position))

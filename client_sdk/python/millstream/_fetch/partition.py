@@ -171,15 +171,15 @@ class FetchedPartition:
         self.stored: OffsetAndEpoch | None = None
         # The last offset that was added to a transaction.
         self.sent: int | None = None
-        # The position, unless the application has received records since the last such offset.
-        self.accounted: int | None = None
+        # The offset after the last record that was delivered since the position was set.
+        self.delivered_end = 0
+        # The records below this offset are committed, in a transaction, or were passed by a seek.
+        self.accounted = 0
         # The last position that was set before records were read. If there is no committed offset,
         # an aborted transaction returns here.
         self.origin: OffsetAndEpoch | None = None
         # True while the position is being looked up because a transaction was aborted.
         self.rewinding = False
-        # The offsets of failed records that the application has skipped after an abort.
-        self.skipped: set[int] = set()
         self.fetched: OffsetAndEpoch | None = None
         # Counts seeks, so that the result of a lookup for an earlier seek can be ignored.
         self.seeks = 0
@@ -221,9 +221,10 @@ class FetchedPartition:
         return None if self.position is None else self.position.epoch
 
     @property
-    def is_accounted(self) -> bool:
-        """True unless records were received since the last offset for a transaction."""
-        return self.accounted == (None if self.position is None else self.position.offset)
+    def has_uncommitted(self) -> bool:
+        """True if the application has received records that no commit or transaction covers."""
+        position = self.position
+        return position is not None and min(self.delivered_end, position.offset) > self.accounted
 
     @property
     def deliverable(self) -> bool:
@@ -254,9 +255,9 @@ class FetchedPartition:
 
     def set_position(self, position: OffsetAndEpoch | None) -> None:
         """Set the position. With None, it will be looked up. The buffer must be empty."""
-        if self.is_accounted:
-            self.accounted = None if position is None else position.offset
+        if not self.has_uncommitted:
             self.origin = position or self.origin
+        self.delivered_end = self.accounted = 0 if position is None else position.offset
         self.rewinding = False
         self.position = self.processed = self.fetched = position
         self.stored = self.held = None
@@ -274,11 +275,17 @@ class FetchedPartition:
         They need no processing, so auto-commit may commit them once the earlier records are
         processed.
         """
-        if self.is_accounted:
+        if not self.has_uncommitted:
             self.accounted = position.offset
         if self.processed == self.position:
             self.processed = position
         self.position = position
+
+    def declare_processed(self, end: OffsetAndEpoch) -> None:
+        """Count the delivered records before a position as processed."""
+        processed, position = self.processed, self.position
+        if processed and position and processed.offset < end.offset:
+            self.processed = end if end.offset < position.offset else position
 
     def fail(self, error: Exception) -> None:
         """Raise this error at every poll until the position is set."""

@@ -10,7 +10,6 @@ from millstream._client.cluster import ClusterCache
 from millstream._client.config import ProducerConfig
 from millstream._client.moments import Time
 from millstream._client.retry import Random
-from millstream._client.transaction_input import Activity
 from millstream._errors import (
     BufferFullError,
     InvalidTransactionStateError,
@@ -57,38 +56,15 @@ class ProducerCore:
         # How often to check timeouts while records wait.
         shortest_ms = min(config.delivery_timeout_ms, config.request_timeout_ms)
         self.timeout_check_ms = max(_TICK_MS_MIN, min(_TICK_MS_MAX, shortest_ms // 10))
-        self._activities: list[Activity] = []
         self._use_intake()
         self.accumulator.on_renewed = self._use_intake
-
-    def report_output_to(self, activities: list[Activity]) -> None:
-        """Notify the consumers of this producer's transactions of every send."""
-        self._activities = activities
-        self._use_intake()
-
-    def note_output(self) -> None:
-        """Notify the consumers that the application is sending output."""
-        for activity in self._activities:
-            activity.steps += 1
-            if on_output := activity.on_output:
-                activity.on_output = None
-                on_output()
-
-    def _reporting(self, append: Append) -> Append:
-        def report_and_append(*record: Any, **options: Any) -> BatchSlot | None:
-            place = append(*record, **options)
-            if place is not None:
-                self.note_output()
-            return place
-
-        return report_and_append if self._activities else append
 
     def _use_intake(self) -> None:
         while True:
             intake = self.accumulator.intake
-            self.append: Append = self._reporting(self._appender(intake))
+            self.append: Append = self._appender(intake)
             # Without the serializers.
-            self.append_bytes: Append = self._reporting(intake.append)
+            self.append_bytes: Append = intake.append
             if self.accumulator.intake is intake:  # not replaced meanwhile
                 return
 

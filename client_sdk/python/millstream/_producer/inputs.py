@@ -5,19 +5,21 @@ event loop.
 """
 
 from contextlib import suppress
+from inspect import iscoroutinefunction
+from operator import length_hint
 from weakref import WeakKeyDictionary
 
-from millstream._client.transaction_input import Activity, TransactionInput, next_moment
-from millstream._errors import InvalidRequestError, MillstreamError
-from millstream._producer.core import ProducerCore
+from millstream._client.transaction_input import BLOCK_FORM, TransactionInput, misuse, next_moment
+from millstream._errors import InvalidRequestError, InvalidTransactionStateError, MillstreamError
 
 
 class Inputs:
     """Remembers each consumer from its first use, so that every later abort rewinds it."""
 
-    def __init__(self, core: ProducerCore) -> None:
-        self._core = core
-        self._consumers: WeakKeyDictionary[TransactionInput, Activity] = WeakKeyDictionary()
+    def __init__(self, *, is_async: bool) -> None:
+        self._is_async = is_async
+        # A dictionary instead of a set, so that the order is the same in every run.
+        self._consumers: WeakKeyDictionary[TransactionInput, None] = WeakKeyDictionary()
         self._last_abort = 0
 
     def attach(self, consumer: TransactionInput) -> None:
@@ -29,15 +31,24 @@ class Inputs:
                 f"expected a Consumer or an AsyncConsumer of the package millstream, not {name}"
             )
         if consumer not in self._consumers:
-            self._consumers[consumer] = consumer._attach_to_producer(self._last_abort)
-            self._core.report_output_to(list(self._consumers.values()))
+            consumer._attach_to_producer(self._last_abort)
+            self._consumers[consumer] = None
 
-    def begun(self) -> None:
-        """Note that the application has begun a transaction."""
-        for activity in self._consumers.values():
-            activity.steps = activity.begun_at = activity.steps + 1
-            if activity.on_begin:
-                activity.on_begin()
+    def attach_polled(self, consumer: TransactionInput, max_records: int | None = None) -> None:
+        """Like ``attach``, for a consumer that the producer polls."""
+        if max_records is not None and max_records < 1:
+            raise InvalidRequestError(f"max_records is {max_records}, but must be at least 1")
+        self.attach(consumer)
+        if iscoroutinefunction(consumer._begin_block) != self._is_async:
+            raise InvalidRequestError(
+                "a Producer polls a Consumer, and an AsyncProducer polls an AsyncConsumer"
+            )
+
+    def not_begun(self, error: BaseException, *, has_polled: bool) -> None:
+        """Rewind after a block has failed to begin its transaction."""
+        # The records of the consumers may belong to the transaction that is already open.
+        if has_polled or not isinstance(error, InvalidTransactionStateError):
+            self.rewind()
 
     def rewind(self) -> None:
         """Return all consumers to their committed offsets.
@@ -49,3 +60,13 @@ class Inputs:
         for consumer in list(self._consumers):
             with suppress(MillstreamError):  # The consumer is closed.
                 consumer._rewind()
+
+
+def check_all_taken(records: object) -> None:
+    """Raise InvalidTransactionStateError unless a block has taken all records from its iterator."""
+    if left := length_hint(records):
+        raise misuse(
+            f"the transaction was aborted, because its block has not taken {left} of the records "
+            f"that it has polled; loop over all of them, as in {BLOCK_FORM}, and pass max_records "
+            "to poll fewer"
+        )

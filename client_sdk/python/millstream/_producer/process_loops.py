@@ -5,14 +5,14 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
 from functools import partial
-from inspect import isasyncgen, isawaitable, iscoroutine, iscoroutinefunction, isgenerator
+from inspect import isasyncgen, isawaitable, iscoroutine, isgenerator
 from typing import Any, Protocol
 
 from millstream._client.transaction_input import Deserialize, TransactionInput
 from millstream._client.value_types import V_co
-from millstream._errors import InvalidRequestError, MillstreamError
+from millstream._errors import MillstreamError
 from millstream._fetch.records import ConsumerRecord
-from millstream._producer.processing import POLL_MS, ProcessState, WrongHandlerError
+from millstream._producer.processing import POLL_S, ProcessState, WrongHandlerError
 from millstream._producer.transactions import Transactions
 
 OnCommit = Callable[[list[ConsumerRecord]], object]
@@ -28,34 +28,31 @@ class ProcessInput(TransactionInput, Protocol[V_co]):
 class _BlockingProducer(Protocol):
     _transactions: Transactions
 
-    def init_transactions(self) -> None: ...
-
-    def transaction(self, consumer: TransactionInput) -> AbstractContextManager[None]: ...
+    def transaction(
+        self, consumer: ProcessInput[Any], *, max_records: int, timeout: float
+    ) -> AbstractContextManager[Iterator[ConsumerRecord]]: ...
 
 
 class _Async(Protocol):
     _transactions: Transactions
 
-    async def init_transactions(self) -> None: ...
-
-    def transaction(self, consumer: TransactionInput) -> AbstractAsyncContextManager[None]: ...
+    def transaction(
+        self, consumer: ProcessInput[Any], *, max_records: int, timeout: float
+    ) -> AbstractAsyncContextManager[Iterator[ConsumerRecord]]: ...
 
 
 def run_blocking(
     producer: _BlockingProducer,
-    consumer: TransactionInput,
+    consumer: ProcessInput[Any],
     state: ProcessState,
     on_commit: OnCommit | None,
 ) -> None:
     """Process records in the calling thread."""
-    if iscoroutinefunction(consumer._poll_records):
-        raise InvalidRequestError("a Producer processes a Consumer, not an AsyncConsumer")
-    with _raw_records(consumer) as deserialize, _rewinding_on_error(consumer):
+    with _raw_records(consumer) as deserialize:
         while not state.must_stop:
             try:
-                producer.init_transactions()
-                records = consumer._poll_records(state.limit, POLL_MS)
-                with producer.transaction(consumer), _calling(producer, consumer, state):
+                block = producer.transaction(consumer, max_records=state.limit, timeout=POLL_S)
+                with block as records, _calling(producer, consumer, state):
                     for result in state.calls(records, deserialize, consumer._is_typed):
                         _check_has_run(result)
             except Exception as error:  # noqa: BLE001 - raised again unless it can be retried
@@ -66,22 +63,15 @@ def run_blocking(
 
 
 async def run_async(
-    producer: _Async, consumer: TransactionInput, state: ProcessState, on_commit: OnCommit | None
+    producer: _Async, consumer: ProcessInput[Any], state: ProcessState, on_commit: OnCommit | None
 ) -> None:
     """Process records in the calling task."""
-    if not iscoroutinefunction(consumer._poll_records):
-        raise InvalidRequestError("an AsyncProducer processes an AsyncConsumer, not a Consumer")
-    with (
-        _raw_records(consumer) as deserialize,
-        _rewinding_on_error(consumer),
-        _collecting_sends(producer) as sends,
-    ):
+    with _raw_records(consumer) as deserialize, _collecting_sends(producer) as sends:
         while not state.must_stop:
             sends.clear()
             try:
-                await producer.init_transactions()
-                records = await consumer._poll_records(state.limit, POLL_MS)
-                async with producer.transaction(consumer):
+                block = producer.transaction(consumer, max_records=state.limit, timeout=POLL_S)
+                async with block as records:
                     with _calling(producer, consumer, state):
                         for result in state.calls(records, deserialize, consumer._is_typed):
                             _check_has_run(await _awaitable(result))
@@ -103,17 +93,6 @@ def _raw_records(consumer: TransactionInput) -> Iterator[Deserialize]:
     finally:
         with suppress(MillstreamError):  # The consumer is closed.
             consumer._use_deserializers(True)
-
-
-@contextmanager
-def _rewinding_on_error(consumer: TransactionInput) -> Iterator[None]:
-    """Return polled records whose transaction has not begun, or a later one would skip them."""
-    try:
-        yield
-    except BaseException:
-        with suppress(MillstreamError):  # The consumer is closed.
-            consumer._rewind()
-        raise
 
 
 @contextmanager

@@ -34,7 +34,7 @@ from millstream._typed.registrations import UNREGISTERED_TOPIC
 
 _log = get_logger("millstream")
 # How long a poll waits before the loop checks whether it must stop.
-POLL_MS = 500
+POLL_S = 0.5
 # A transaction takes no further record after this time, because it delays the output's readers.
 _TRANSACTION_MS_MAX = 1_000
 # The most failed records to remember. Those of lost partitions are never committed here.
@@ -79,6 +79,7 @@ class ProcessState:
         on_error: Callable[..., Any] | None,
         max_attempts: int,
         stop: StopSignal | None,
+        records_max: int,
     ) -> None:
         _check_signature("handler", handler, "record")
         if on_error is not None:
@@ -92,8 +93,8 @@ class ProcessState:
         self._timeout_ms = config.transaction_timeout_ms
         self._backoff = Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, core.random)
         self._failures: dict[tuple[Any, ...], _ProcessFailure] = {}
-        # The most records for the next poll, or None for max.poll.records.
-        self.limit: int | None = None
+        # The most records for the next poll.
+        self.limit = self._records_max = records_max
         # The records of the poll that this transaction has not taken.
         self.rest: deque[ConsumerRecord] = deque()
         # The records of this transaction. The last one is being handled if ``_is_handling``.
@@ -110,7 +111,7 @@ class ProcessState:
 
     def calls(
         self,
-        records: list[ConsumerRecord],
+        records: Iterator[ConsumerRecord],
         deserialize: Deserialize,
         is_typed: Callable[[str], bool],
     ) -> Iterator[Any]:
@@ -165,8 +166,8 @@ class ProcessState:
             failure = self._failures.pop(_key(taken[0]), None)
             if failure is not None and failure.attempts >= self._max_attempts:
                 _log.warning("on_error has handled %s after %r", _name(taken[0]), failure.error)
-            if self.limit is not None and len(taken) >= self.limit:
-                self.limit *= 2
+            if len(taken) >= self.limit:
+                self.limit = min(2 * self.limit, self._records_max)
         return taken
 
     def failed(self, error: Exception) -> float:

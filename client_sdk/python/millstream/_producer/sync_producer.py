@@ -26,7 +26,6 @@ from millstream._client.transaction_input import GroupOffsets, OffsetsInput, Tra
 from millstream._client.unsupported_names import UnsupportedProducerNames
 from millstream._client.value_types import V
 from millstream._errors import (
-    InvalidTransactionStateError,
     MillstreamError,
     TimedOutError,
     UnknownPartitionError,
@@ -44,13 +43,13 @@ from millstream._producer.core import ProducerCore
 from millstream._producer.delays import Delays
 from millstream._producer.dispatcher import ProducerDispatcher
 from millstream._producer.frames import is_running
-from millstream._producer.inputs import Inputs
+from millstream._producer.inputs import Inputs, check_all_taken
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_blocking
 from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import Receipt, Receipts
 from millstream._producer.record_input import check_details, check_many, reusable
-from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
+from millstream._producer.transactions import Transactions, outage_as_abort, report_failed_abort
 from millstream._producer.typed_sends import TypedColumn, TypedSends, without_schema_headers
 from millstream._threads import SimpleQueue
 from millstream._typed.topic import Topic, TopicFor, topic_name
@@ -92,7 +91,7 @@ class Producer(UnsupportedProducerNames):
         self._dispatcher = ProducerDispatcher(self._core, client, self._done)
         self._transactions = Transactions(self._core, client, self._dispatcher)
         self._sends = self._transactions.sends
-        self._inputs = Inputs(self._core)
+        self._inputs = Inputs(is_async=False)
         self._typed = TypedSends(self._core, client, self._dispatcher)
         self._delays = Delays(client, self._config.max_block_ms)
         self._accumulator.on_ready = self._accumulator.on_full = self._wake
@@ -332,7 +331,6 @@ class Producer(UnsupportedProducerNames):
             )
             done += taken
             if taken:
-                self._core.note_output()
                 deadline_ms = self._now_ms() + self._config.max_block_ms
             if done < len(values):
                 self._thread.run(self._dispatcher.make_ready(name, deadline_ms, readiness))
@@ -443,55 +441,74 @@ class Producer(UnsupportedProducerNames):
         retry can fix, such as ProducerFencedError, PermissionDeniedError and UnknownTopicError.
         """
         self._transactions.check()
-        state = ProcessState(self._core, handler, on_error, max_attempts, stop)
-        self._inputs.attach(consumer)
+        self._inputs.attach_polled(consumer)
+        limit = consumer._max_poll_records
+        state = ProcessState(self._core, handler, on_error, max_attempts, stop, limit)
         run_blocking(self, consumer, state, on_commit)
 
     @contextmanager
-    def transaction(self, consumer: TransactionInput | None = None) -> Iterator[None]:
+    def transaction(
+        self,
+        consumer: ProcessInput[V] | None = None,
+        *,
+        max_records: int | None = None,
+        timeout: float | None = None,
+    ) -> Iterator[Iterator[ConsumerRecord[V]]]:
         """Run a ``with`` block as a transaction: commit it, or abort it after any exception.
 
-        With ``consumer``, the transaction also commits the offsets of the records that the
-        application has processed, and an abort makes the consumer deliver them again. Offsets that
-        were passed to ``send_offsets`` are kept. ``process`` is the simpler way to do this.
+        With ``consumer``, the block first polls, and yields an iterator over the records::
 
-        Raises the errors of ``begin_transaction`` and ``commit_transaction``. The transaction has
-        then been aborted. After TransactionAbortedError, continue with the next transaction.
+            with producer.transaction(consumer, max_records=1000) as records:
+                for record in records:
+                    producer.send("invoices", invoice(record))
+
+        The poll returns up to ``max_records`` records, by default max.poll.records. It waits for
+        the first one for ``timeout`` seconds, by default without a limit. Leaving the block
+        normally commits the offsets of all these records, and an abort makes the consumer deliver
+        them again. ``process`` also retries, and handles records that fail.
+
+        Raises InvalidTransactionStateError at the start if the consumer has delivered records that
+        are not committed, and at the end if some records were never taken. Also raises the errors
+        of a poll, ``begin_transaction`` and ``commit_transaction``. The transaction has then been
+        aborted. After TransactionAbortedError, continue with the next transaction.
         """
         self._transactions.check_config()
+        has_input = consumer is not None
+        records: Iterator[ConsumerRecord[V]] = iter(())
         if consumer is not None:
-            self._inputs.attach(consumer)
+            self._inputs.attach_polled(consumer, max_records)
+            # Otherwise, the poll would wait for the pending offsets of a crashed predecessor.
+            with outage_as_abort(True):
+                self.init_transactions()
+            records = iter(consumer._begin_block(max_records, timeout))
         try:
-            self.begin_transaction()
-        except InvalidTransactionStateError:
-            raise  # The consumer's records may belong to the transaction that is open.
+            with outage_as_abort(has_input):
+                self.begin_transaction()
         except BaseException as error:
-            self._inputs.rewind()
-            if consumer is not None:
-                report_outage(error)
+            self._inputs.not_begun(error, has_polled=has_input)
             raise
         try:
-            yield
+            yield records
             self._transactions.check_end_of_block()
             if consumer is not None:
-                self._send_offsets(partial(consumer._take_offsets, None, ends_block=True))
+                check_all_taken(records)
+                self._send_offsets(partial(consumer._take_offsets, None))
             self.commit_transaction()
         except BaseException as error:
-            is_outage = consumer is not None and self._dispatcher.connection_error is not None
+            is_outage = has_input and self._dispatcher.connection_error is not None
             try:
                 self.abort_transaction(
                     exit_timeout(error) or self._config.request_timeout_ms / 1000
                 )
             except MillstreamError as failure:
                 report_failed_abort(error, failure)
-            if is_outage:
-                report_outage(error)
-            raise
+            with outage_as_abort(is_outage):
+                raise
 
     def init_transactions(self, timeout: float | None = None) -> None:
         """Fence earlier producers with this transactional.id, and abort their open transaction.
 
-        The first transaction does this too. Call it before reading from a consumer, which would
+        The first transaction does this too. Call it before you poll a consumer, which would
         otherwise wait for the offsets that a crashed producer has left pending. Raises
         InvalidConfigError without a transactional.id, UnsupportedError if the cluster has no
         transactions, InvalidTransactionTimeoutError, PermissionDeniedError or TimedOutError.
@@ -507,19 +524,18 @@ class Producer(UnsupportedProducerNames):
         """
         self._dispatcher.check()
         self._thread.run(self._transactions.begin(), self._transactions.begin_abort)
-        self._inputs.begun()
 
-    def send_offsets(self, consumer: TransactionInput, offsets: OffsetsInput | None = None) -> None:
+    def send_offsets(self, consumer: TransactionInput, offsets: OffsetsInput) -> None:
         """Commit a consumer's offsets together with the open transaction.
 
-        The default is the offsets after the records that the application has processed. From now
-        on, every abort returns the consumer to its committed offsets. The consumer needs group.id
-        and enable.auto.commit=false. After any error, the transaction can only be aborted.
+        Each offset is that of the partition's next record to process. From now on, every abort
+        returns the consumer to its committed offsets. The consumer needs group.id and
+        enable.auto.commit=false. After any error, the transaction can only be aborted.
         """
 
         def take() -> GroupOffsets:
             self._inputs.attach(consumer)
-            return consumer._take_offsets(offsets, ends_block=False)
+            return consumer._take_offsets(dict(offsets))
 
         self._send_offsets(take)
 

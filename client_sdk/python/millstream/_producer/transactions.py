@@ -5,8 +5,8 @@ cancelled only stops waiting for that task, and the next call waits for it again
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Any
 
 from millstream._client.async_client import AsyncClient
@@ -420,16 +420,21 @@ class _AbortedByFullBufferError(BufferFullError, TransactionAbortedError):
     pass
 
 
-def report_outage(error: BaseException) -> None:
+@contextmanager
+def outage_as_abort(is_enabled: bool) -> Iterator[None]:
     """Raise an outage's error as a TransactionAbortedError, after which a loop polls again.
 
     The error also keeps its own class, which programs may catch.
     """
-    for kind in (_AbortedByTimeoutError, _AbortedByOutageError, _AbortedByFullBufferError):
-        if isinstance(error, MillstreamError) and error.code == kind.code:
-            cause = error.message.removesuffix(_KEEP_WAITING.format("abort"))
-            raise kind(
-                f"{cause}; the consumer will deliver its records again",
-                indeterminate=False,
-                details=error.details,
-            ) from error
+    try:
+        yield
+    except MillstreamError as error:
+        for kind in (_AbortedByTimeoutError, _AbortedByOutageError, _AbortedByFullBufferError):
+            if is_enabled and error.code == kind.code:
+                cause = error.message.removesuffix(_KEEP_WAITING.format("abort"))
+                raise kind(
+                    f"{cause}; the consumer will deliver its records again",
+                    indeterminate=False,
+                    details=error.details,
+                ) from error
+        raise

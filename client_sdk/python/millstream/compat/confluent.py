@@ -503,7 +503,7 @@ class Consumer:
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         self._settings = _settings_of(config, more)
-        own = dict(self._settings)
+        own = {"auto.offset.reset": "latest", **self._settings}
         self._rebalance: _Rebalance | None = None
         # If this is false, only the offsets passed to `store_offsets` are committed.
         self._stores_offsets = not _is_true(own.pop("enable.auto.offset.store", True))
@@ -512,6 +512,8 @@ class Consumer:
             own["enable.auto.commit"] = False
         with _as_kafka():
             self._client = millstream.Consumer.from_config(own)
+        # librdkafka needs a group even to follow a log, so such programs expect no commit.
+        self._client._keep_latest_uncommitted()
         if self._stores_offsets and is_automatic:
             self._client._commit_stored_offsets_automatically()
 
@@ -721,7 +723,8 @@ class Consumer:
         return AdminClient(self._settings).list_topics(topic, timeout)
 
     def close(self) -> None:
-        """Commit, leave the group, and disconnect."""
+        """Commit the processed records, leave the group, and disconnect. Unlike in confluent-kafka,
+        the last message is processed only after another ``poll`` or a ``commit``."""
         self._client.close()
 
     def __enter__(self) -> Self:

@@ -157,8 +157,8 @@ class Invocation:
 
     def without_commits(self) -> "Invocation":
         """Return an invocation whose consumers commit no offsets, even if -X or --config names a
-        group and enables commits."""
-        return replace(self, properties={**self.settings, "enable.auto.commit": "false"})
+        group."""
+        return replace(self, properties={**self.settings, "group.id": "", "group.instance.id": ""})
 
     def confirm(self, question: str) -> None:
         """Ask the user for confirmation, unless --yes is set. Raises CommandError if the user

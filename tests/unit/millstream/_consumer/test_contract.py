@@ -350,14 +350,19 @@ def test_a_seek_permits_no_commit_below_its_target(orders, is_member):
         assert orders.committed() == 6
 
 
+def transact(producer, consumer, count):
+    """Run a block for records of one batch, and return their number."""
+    with producer.transaction(consumer, max_records=count) as records:
+        return len(list(records))
+
+
 @both_modes
 def test_a_transaction_commits_a_replay(orders, is_member):
     orders.fill(10)
     producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
     with producer, orders.consumer(is_member, enable_auto_commit=False) as consumer:
         for count, expected in ((10, 10), (3, 3), (3, 6)):
-            with producer.transaction(consumer):
-                assert len(consumer.consume(count, LIMIT_S)) == count
+            assert transact(producer, consumer, count) == count
             wait_until(lambda expected=expected: orders.committed() == expected)
             if expected == 10:
                 consumer.seek(orders.first, 0)
@@ -368,12 +373,11 @@ def test_only_the_first_transaction_after_a_seek_may_lower_the_offset(orders):
     producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
     with producer, orders.consumer(False, enable_auto_commit=False) as consumer:
         consumer.seek(orders.first, 0)
-        with producer.transaction(consumer):
-            consumer.consume(2, LIMIT_S)
+        transact(producer, consumer, 2)
         wait_until(lambda: orders.committed() == 2)
         orders.admin.alter_group_offsets(orders.name, {orders.first: 9})
-        with pytest.raises(InvalidCommitOffsetError), producer.transaction(consumer):
-            consumer.consume(2, LIMIT_S)
+        with pytest.raises(InvalidCommitOffsetError):
+            transact(producer, consumer, 2)
     assert orders.committed() == 9
 
 
@@ -381,12 +385,11 @@ def test_a_seek_after_the_offsets_of_a_transaction_is_committed_by_the_next(orde
     orders.fill(10)
     producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
     with producer, orders.consumer(enable_auto_commit=False) as consumer:
-        with producer.transaction(consumer):
+        with producer.transaction():
             consumer.consume(10, LIMIT_S)
-            producer.send_offsets(consumer)
+            producer.send_offsets(consumer, {orders.first: 10})
             consumer.seek(orders.first, 3)
-        with producer.transaction(consumer):
-            consumer.consume(2, LIMIT_S)
+        transact(producer, consumer, 2)
         wait_until(lambda: orders.committed() == 5)
 
 
@@ -414,8 +417,8 @@ def test_a_reset_between_a_seek_and_its_commit_is_kept(orders, in_transaction):
             consumer.commit()
             return
         producer = Producer(bootstrap_servers=orders.servers, transactional_id=orders.name)
-        with producer, producer.transaction(consumer):
-            pass
+        with producer, producer.transaction():
+            producer.send_offsets(consumer, {orders.first: 2})
 
     orders.fill(10)
     with orders.consumer(False, enable_auto_commit=False) as consumer:

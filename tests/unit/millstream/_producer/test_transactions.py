@@ -37,7 +37,7 @@ from millstream._client import methods
 from millstream.compat import confluent
 from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster
-from tests.fakes.transaction_world import LIMIT_S, World, copy, values
+from tests.fakes.transaction_world import LIMIT_S, World, copy, offsets_after, values
 from tests.waiting import until, wait_until
 
 pytestmark = pytest.mark.slow
@@ -337,8 +337,8 @@ def test_closing_warns_about_a_transaction_whose_records_are_still_buffered(
 def test_closing_inside_a_block_aborts_and_rewinds(world: World) -> None:
     world.feed(b"a")
     with world.producer() as producer, world.consumer() as consumer:
-        with pytest.raises(ClientClosedError), producer.transaction(consumer):  # noqa: PT012
-            producer.send_and_wait(world.sink, consumer.getone().value)
+        with pytest.raises(ClientClosedError), producer.transaction(consumer) as (record,):  # noqa: PT012
+            producer.send_and_wait(world.sink, record.value)
             producer.close()
         assert values(consumer.consume(1, LIMIT_S)) == [b"a"]
     assert world.output() == []
@@ -347,8 +347,8 @@ def test_closing_inside_a_block_aborts_and_rewinds(world: World) -> None:
 def test_closing_the_consumer_inside_a_block_aborts(world: World) -> None:
     world.feed(b"a")
     with world.producer() as producer, world.consumer() as consumer:
-        with pytest.raises(ClientClosedError), producer.transaction(consumer):  # noqa: PT012
-            producer.send_and_wait(world.sink, consumer.getone().value)
+        with pytest.raises(ClientClosedError), producer.transaction(consumer) as (record,):  # noqa: PT012
+            producer.send_and_wait(world.sink, record.value)
             consumer.close()
         with producer.transaction():
             producer.send(world.sink, b"next")
@@ -463,13 +463,13 @@ async def test_an_empty_transaction_makes_no_request(world: World) -> None:
 
 
 async def test_cancellation_aborts_and_rewinds(world: World) -> None:
-    world.feed(b"a", b"b")
+    world.feed(b"a")
     async with world.producer(AsyncProducer) as producer, world.consumer(AsyncConsumer) as consumer:
         sent = asyncio.Event()
 
         async def process(*, stalls: bool) -> None:
-            async with producer.transaction(consumer):
-                for record in await consumer.consume(2, LIMIT_S):
+            async with producer.transaction(consumer) as records:
+                for record in records:
                     await producer.send_and_wait(world.sink, record.value)
                 sent.set()
                 if stalls:
@@ -481,7 +481,7 @@ async def test_cancellation_aborts_and_rewinds(world: World) -> None:
         await asyncio.wait((task,))
         assert task.cancelled()
         await process(stalls=False)
-    assert world.output() == [b"a", b"b"]
+    assert world.output() == [b"a"]
 
 
 # ---- with a consumer
@@ -490,23 +490,21 @@ async def test_cancellation_aborts_and_rewinds(world: World) -> None:
 def test_offsets_are_committed_only_with_their_transaction(world: World) -> None:
     world.feed(b"a", b"b")
     with world.producer() as producer, world.consumer() as consumer:
-        with producer.transaction(consumer):
-            copy(world, producer, consumer.consume(2, LIMIT_S))
+        with producer.transaction():
+            copy(world, producer, records := consumer.consume(2, LIMIT_S))
+            producer.send_offsets(consumer, offsets_after(records))
         world.feed(b"c", b"d")
         producer.begin_transaction()
-        copy(world, producer, consumer.consume(2, LIMIT_S))
-        producer.send_offsets(consumer)
+        copy(world, producer, records := consumer.consume(2, LIMIT_S))
+        producer.send_offsets(consumer, offsets_after(records))
         producer.abort_transaction()
         assert values(consumer.consume(2, LIMIT_S)) == [b"c", b"d"]
-    with world.consumer() as successor:
-        assert values(successor.consume(2, LIMIT_S)) == [b"c", b"d"]
-    assert world.output() == [b"a", b"b"]
+    assert (world.output(), world.uncommitted()) == ([b"a", b"b"], [b"c", b"d"])
 
 
 def test_a_plain_commit_cannot_bypass_the_transaction(world: World) -> None:
     world.feed(b"a", b"b")
     with world.producer() as producer, world.consumer() as consumer:
-        assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
         with (
             pytest.raises(InvalidTransactionStateError, match="would bypass"),
             producer.transaction(consumer),
@@ -517,56 +515,43 @@ def test_a_plain_commit_cannot_bypass_the_transaction(world: World) -> None:
             consumer.commit(asynchronous=True)
 
 
-def test_only_received_records_count_and_explicit_offsets_are_kept(world: World) -> None:
+def test_only_the_named_offsets_are_committed(world: World) -> None:
     world.feed(b"a", b"b", b"c", b"d", b"e", b"f")
-    names = [TopicPartition(world.source, number) for number in range(2)]
+    first = TopicPartition(world.source, 0)
     with world.producer() as producer, world.consumer() as consumer:
-        with producer.transaction(consumer):
-            record = consumer.getone()
-        world.wait_for_state("complete_commit")
-        assert consumer.committed(names[record.partition]) == 1
-        assert not consumer.committed(names[1 - record.partition])
         with producer.transaction():
-            consumer.consume(5, LIMIT_S)
-            producer.send_offsets(consumer, {names[0]: (2, "note")})
+            consumer.consume(6, LIMIT_S)
+            producer.send_offsets(consumer, {first: (2, "note")})
+            with pytest.raises(TypeError):
+                producer.send_offsets(consumer)
         world.wait_for_state("complete_commit")
-        assert consumer.committed_offsets(names[:1])[names[0]][:2] == (2, "note")
-
-
-def test_an_abort_does_not_skip_records_of_a_consumer_that_started_at_the_end(world: World) -> None:
-    world.feed(b"old", b"old")
-    with world.producer() as producer, world.consumer(auto_offset_reset="latest") as consumer:
-        wait_until(lambda: consumer.poll(0.01) or len(consumer.assignment()) == 2, "partitions")
-        assert [consumer.position(name) for name in consumer.assignment()] == [1, 1]
-        world.feed(b"a", b"b")
-        for _ in range(3):
-            with suppress(ValueError), producer.transaction(consumer):
-                assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
-                raise ValueError
+        assert consumer.committed_offsets([first])[first][:2] == (2, "note")
+    assert world.uncommitted() == [b"b", b"d", b"e", b"f"]
 
 
 def test_an_abort_before_the_first_offsets_loses_no_input(world: World) -> None:
     world.feed(b"a", b"b")
     with world.producer() as producer, world.consumer() as consumer:
         producer.begin_transaction()
-        copy(world, producer, consumer.consume(2, LIMIT_S))
+        copy(world, producer, records := consumer.consume(2, LIMIT_S))
         producer.abort_transaction()
         with pytest.raises(TransactionAbortedError), producer.transaction():
-            producer.send_offsets(consumer)
+            producer.send_offsets(consumer, offsets_after(records))
         assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
 
 
 def test_records_from_before_an_abort_cannot_be_committed(world: World) -> None:
     world.feed(b"a", b"b")
     with world.producer() as producer, world.consumer() as consumer:
-        records = consumer.consume(2, LIMIT_S)
-        with suppress(ValueError), producer.transaction(consumer):
+        with suppress(ValueError), producer.transaction(consumer) as polled:
+            records = list(polled)
             raise ValueError
-        with (
+        with (  # noqa: PT012
             pytest.raises(InvalidTransactionStateError, match="poll again"),
-            producer.transaction(consumer),
+            producer.transaction(),
         ):
             copy(world, producer, records)
+            producer.send_offsets(consumer, offsets_after(records))
     assert world.output() == []
 
 
@@ -587,18 +572,19 @@ def test_a_rebalance_in_a_transaction_neither_duplicates_nor_loses_output(world:
     world.feed(b"a", b"b")
     with world.producer() as producer, world.consumer() as first:
         producer.begin_transaction()
-        copy(world, producer, first.consume(2, LIMIT_S))
+        copy(world, producer, records := first.consume(2, LIMIT_S))
         with world.consumer() as second, world.producer(transactional_id="second") as other:
             moved = share(first, second) or second.consume(1, LIMIT_S)
-            with other.transaction(second):
+            with other.transaction():
                 copy(world, other, moved)
+                other.send_offsets(second, offsets_after(moved))
             with pytest.raises(TransactionAbortedError, match="has lost"):
-                producer.send_offsets(first)
+                producer.send_offsets(first, offsets_after(records))
             with pytest.raises(TransactionAbortedError):
                 producer.commit_transaction()
             producer.abort_transaction()
-            with producer.transaction(first):
-                copy(world, producer, first.consume(1, LIMIT_S))
+            with producer.transaction(first) as records:
+                copy(world, producer, records)
     assert world.output() == [b"a", b"b"]
 
 
@@ -606,20 +592,17 @@ def test_a_listener_can_commit_before_a_partition_is_revoked(world: World) -> No
     class Committing(RebalanceListener):
         def on_revoke(self, partitions: list[TopicPartition]) -> None:
             if len(partitions) == 1 and first.assignment():
-                producer.send_offsets(first)
+                producer.send_offsets(first, offsets_after(records))
                 producer.commit_transaction()
-                producer.begin_transaction()
 
     world.feed(b"a", b"b")
     with world.producer() as producer, world.consumer() as first:
         first.subscribe([world.source], listener=Committing())
         producer.begin_transaction()
-        copy(world, producer, first.consume(2, LIMIT_S))
+        copy(world, producer, records := first.consume(2, LIMIT_S))
         with world.consumer() as second:
             assert share(first, second) == []
             assert [second.position(name) for name in second.assignment()] == [1]
-            producer.send_offsets(first)
-            producer.commit_transaction()
     assert world.output() == [b"a", b"b"]
 
 
@@ -645,8 +628,8 @@ async def test_a_partition_that_returns_before_its_offset_is_stored_aborts(world
         producer._transactions._calls.commit_offsets = overtaken
         consumer.assign([name])
         with pytest.raises(TransactionAbortedError, match="assigned to the consumer again"):
-            async with producer.transaction(consumer):
-                await producer.send(world.sink, (await consumer.getone()).value)
+            async with producer.transaction(consumer) as records:
+                await producer.send(world.sink, next(records).value)
         assert (await consumer.getone()).value == b"a"
     assert world.output() == []
 
@@ -660,8 +643,7 @@ def test_a_new_owner_waits_for_pending_offsets_and_says_so(
     with world.producer() as producer:
         producer.begin_transaction()
         with world.consumer() as first:
-            first.consume(2, LIMIT_S)
-            producer.send_offsets(first)
+            producer.send_offsets(first, offsets_after(first.consume(2, LIMIT_S)))
         with world.consumer() as second:
             wait_until(lambda: second.poll(0.01) or second.assignment(), "partitions")
             wait_until(lambda: advice in caplog.text, "the warning")

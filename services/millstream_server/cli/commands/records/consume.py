@@ -403,7 +403,7 @@ def _read_from(
         "max.poll.records": _RECORDS_PER_POLL,
         "fetch.max.bytes": _FETCH_BYTES,
     }
-    commits = bool(invocation.consumer_config(config).group_id)  # set by -X or --config
+    commits = _commits(invocation, config)  # A group may be set by -X or --config.
     backlog = sum(ends[partition_id] - first for partition_id, first in starts.items())
     # Records in the pipe may be committed before they are read, so do not enlarge it in that case.
     if not commits and backlog > _RECORDS_PER_POLL:
@@ -422,6 +422,13 @@ def _read_from(
             wanted=wanted,
             wait_s_max=wait_s_max,
         )
+        if commits:
+            consumer.commit()
+
+
+def _commits(invocation: Invocation, config: Mapping[str, Any]) -> bool:
+    settings = invocation.consumer_config(config)
+    return bool(settings.group_id) and settings.enable_auto_commit
 
 
 def _note_starts_beyond_end(
@@ -452,8 +459,6 @@ def _read_as_member(
     exit_at_end: bool,
     writer: _Sink,
 ) -> None:
-    from millstream import TopicPartition
-
     resets = {"stored": "earliest", "start": "earliest", "end": "latest"}
     if start.kind not in resets:
         raise UsageError(
@@ -469,15 +474,19 @@ def _read_as_member(
         for partition_id, (begin, end) in bounds.items()
         if partition_id in committed or start.kind != "end"
     }
-    progress = EndOfLog(_ends(bounds) if exit_at_end else None, starts)
+    ends = _ends(bounds)
+    if invocation.dry_run:
+        # Joining would rebalance the group and take partitions from its members.
+        starts = {name: max(starts.get(name, end), begin) for name, (begin, end) in bounds.items()}
+        _read_from(invocation, partition_ids, starts, ends, number, exit_at_end, writer)
+        return
+    progress = EndOfLog(ends if exit_at_end else None, starts)
     with invocation.consumer(config) as consumer:
-        if invocation.dry_run:
-            # Joining would rebalance the group and take partitions from its members.
-            consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
-        else:
-            names = [topic for topic in topics if not is_pattern(topic)]
-            consumer.subscribe(names, pattern=expression or None)
+        names = [topic for topic in topics if not is_pattern(topic)]
+        consumer.subscribe(names, pattern=expression or None)
         _read_all(consumer, progress, number, writer, commits=True, shared=True)
+        if _commits(invocation, config):
+            consumer.commit()
 
 
 def _read_all(

@@ -25,7 +25,6 @@ class SampleReaders:
                 settings,
                 group_id=GROUP,
                 client_id="accountant",
-                auto_offset_reset="earliest",
                 auto_commit_interval_ms=_COMMIT_INTERVAL_MS,
             )
         )
