@@ -66,9 +66,11 @@ class Commands:
 
     def flush(self):
         receipts, self._receipts = self._receipts, []
-        futures = [one if isinstance(one, MillstreamError) else one.future() for one in receipts]
+        for one in receipts:
+            if not isinstance(one, MillstreamError):
+                one.add_done_callback(result)
         self._producer.flush()
-        return {"results": [result(one) for one in futures]}
+        return {"results": [result(one) for one in receipts]}
 
     def consumer(self, topics, config, commit_on_revoke):
         self._consumer = Consumer(config)

@@ -4,6 +4,7 @@ import asyncio
 import re
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
 from types import TracebackType
@@ -20,6 +21,7 @@ from millstream._client.malloc import tune_malloc
 from millstream._client.moments import Time, epoch_ms
 from millstream._client.offsets import OffsetAndMetadata, OffsetAndTimestamp, TopicPartition
 from millstream._client.options import ConsumerOptions
+from millstream._client.process_exit import forget_exit, watch_exit
 from millstream._client.retry import Random
 from millstream._client.transaction_input import Deserialize, GroupOffsets, OffsetsInput
 from millstream._client.unsupported_names import UnsupportedConsumerNames
@@ -151,6 +153,7 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
             await self._client.connect(timeout_ms)
         if not self._started:
             self._started = True
+            watch_exit(self)
             self._driver.start()
 
     def _on_cluster(self, change: ClusterChange) -> None:
@@ -208,6 +211,14 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
             await self._driver.stop()
             await self._client.close()
             self._waiters.close()  # Pending calls fail.
+
+    def on_exit(self) -> None:
+        """Warn of uncommitted records if the program ends without an error or a ``close``."""
+        forget_exit(self)
+        with suppress(MillstreamError):  # The consumer is closed, or belongs to the parent process.
+            self._client.check_open()
+            if not isinstance(getattr(sys, "last_exc", None), Exception):
+                self._core.warn_of_uncommitted()
 
     async def unsubscribe(self) -> None:
         """Stop reading, commit like ``close``, and leave the group."""

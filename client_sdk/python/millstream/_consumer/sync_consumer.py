@@ -1,6 +1,7 @@
 """``Consumer``: reads records, blocking the calling thread."""
 
 import sys
+import weakref
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from operator import length_hint
@@ -128,6 +129,7 @@ class Consumer(UnsupportedConsumerNames, Generic[V]):
         self._max_poll_records = self._client._max_poll_records
         self._thread = LoopThread()
         self._thread.end_with(self)
+        weakref.finalize(self, self._client.on_exit).atexit = False
         # Until this time, buffered records are returned without a call to the loop thread.
         self._check_at = 0.0
         watch_forks(self)
