@@ -69,7 +69,8 @@ def test_flush_and_close_keep_to_their_time_while_the_broker_is_away(
     receipts = [producer.send("away", b"%d" % number) for number in range(10)]
     begin = time.monotonic()  # a delivery may take 120 s
     assert producer.flush(0.2) == 10
-    producer.close(timeout=0.3)
+    with pytest.raises(PurgedError, match="10 records failed"):
+        producer.close(timeout=0.3)
     assert time.monotonic() - begin < 20
     for receipt in receipts:
         with pytest.raises(PurgedError):
