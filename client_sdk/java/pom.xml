@@ -139,6 +139,12 @@
         <version>3.7.0</version>
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <systemPropertyVariables>
+            <!-- The tests write their own host names to this file, and change them. -->
+            <jdk.net.hosts.file>${project.build.directory}/hosts</jdk.net.hosts.file>
+            <sun.net.inetaddr.ttl>0</sun.net.inetaddr.ttl>
+            <sun.net.inetaddr.negative.ttl>0</sun.net.inetaddr.negative.ttl>
+          </systemPropertyVariables>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
         </configuration>
       </plugin>

@@ -1,4 +1,4 @@
-"""Every SDK fails only the records that a mask rejects."""
+"""Every SDK fails only the records that are too large, or that a mask rejects."""
 
 import itertools
 
@@ -11,6 +11,7 @@ from tests.sdks.relay import Abort
 
 pytestmark = pytest.mark.slow
 AVRO = b"\0\0\0\0\1\x16bo@shop.org\x88\x0e"
+LARGE = bytes(20_000)
 
 
 @pytest.fixture
@@ -21,18 +22,38 @@ def topic(stage):
     stage.admin.delete_policy(name)
 
 
+@pytest.fixture
+def small_topic(stage):
+    return stage.topic(configs={"max.message.bytes": "10000"})
+
+
 def check_only_rejected_records_fail(stage, topic, sent, **config):
+    is_rejected = [value in (AVRO, LARGE) for value in sent]
+    reason, cause = "INVALID_REQUEST", f"the policy {topic} matches a binary"
+    if LARGE in sent:
+        reason, cause = "RECORD_TOO_LARGE", "max.message.bytes"
     driver = stage.driver().producer(**config)
     driver.send(record(topic, value) for value in sent)
     results = driver.flush()
-    assert ["error" in one for one in results] == [value == AVRO for value in sent]
+    assert ["error" in one for one in results] == is_rejected
     for error in (one["error"] for one in results if "error" in one):
-        assert (error["reason"], error["retriable"]) == ("INVALID_REQUEST", False)
-        assert f"the policy {topic} matches a binary" in error["message"]
+        assert (error["reason"], error["retriable"]) == (reason, False)
+        assert cause in error["message"]
     results += driver.deliver([record(topic, b"last")])
-    expected = [value for value in [*sent, b"last"] if value != AVRO]
+    expected = [value for value in [*sent, b"last"] if value not in (AVRO, LARGE)]
     assert [one["offset"] for one in results if "error" not in one] == list(range(len(expected)))
     assert values(driver.consumer(topic).read(len(expected))) == expected
+
+
+def break_some_calls(relay):
+    attempts = itertools.count()
+
+    def break_some(_):
+        if next(attempts) in (0, 4, 9, 15):
+            raise Abort(grpc.StatusCode.UNAVAILABLE, "the connection broke")
+
+    # The relay cannot lose the error of a call, but a lost request leaves the same doubt.
+    relay.on_response["Produce"] = relay.on_request["Publish"] = break_some
 
 
 def test_fails_only_the_binary_records_that_a_mask_rejects(stage, topic):
@@ -46,13 +67,18 @@ def test_continues_after_a_mask_rejects_a_whole_batch(stage, topic):
 
 
 def test_stores_the_other_records_once_when_rejections_are_lost(stage, relay, topic):
-    attempts = itertools.count()
-
-    def break_some(_):
-        if next(attempts) in (0, 4, 9, 15):
-            raise Abort(grpc.StatusCode.UNAVAILABLE, "the connection broke")
-
-    # The relay cannot lose the error of a call, but a lost request leaves the same doubt.
-    relay.on_response["Produce"] = relay.on_request["Publish"] = break_some
+    break_some_calls(relay)
     sent = [AVRO if n % 20 == 1 else b"%d" % n for n in range(100)]
     check_only_rejected_records_fail(stage, topic, sent, batch_size=100)
+
+
+@pytest.mark.parametrize("places", [{100}, {0, 1, 57, 200}], ids=["one", "several"])
+def test_fails_only_the_records_that_are_too_large(stage, small_topic, places):
+    sent = [LARGE if n in places else b"%d" % n for n in range(201)]
+    check_only_rejected_records_fail(stage, small_topic, sent, linger_ms=200)
+
+
+def test_stores_the_neighbours_of_a_large_record_once_when_calls_break(stage, relay, small_topic):
+    break_some_calls(relay)
+    sent = [LARGE if n in (0, 100) else b"%d" % n for n in range(201)]
+    check_only_rejected_records_fail(stage, small_topic, sent, linger_ms=200)

@@ -11,7 +11,6 @@ final class ReadInGroup {
             .bootstrapServers(arguments[0])
             .topics(arguments[1])
             .groupId(arguments[2])
-            .set("auto.offset.reset", "earliest")
             .rebalanceListener(
                 (member, partitions) -> System.err.println("giving up " + partitions));
     try (var consumer = builder.build()) {

@@ -10,11 +10,11 @@ import java.io.InputStreamReader;
 final class SendLines {
   public static void main(String[] arguments) throws IOException {
     var in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    // Closing waits for all records, and throws if one has failed.
     try (var producer = Producer.builder().bootstrapServers(arguments[0]).build()) {
       for (String line = in.readLine(); line != null; line = in.readLine()) {
-        producer
-            .send(ProducerRecord.to(arguments[1]).value(line))
-            .whenComplete((receipt, error) -> System.out.println(error == null ? receipt : error));
+        var record = ProducerRecord.to(arguments[1]).value(line);
+        producer.send(record).thenAccept(System.out::println);
       }
     }
   }

@@ -2,31 +2,44 @@ package dev.millstream;
 
 import dev.millstream.v1.PublishRecord;
 import dev.millstream.v1.PublishedRecord;
+import dev.millstream.v1.Topic;
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.List;
 import java.util.OptionalLong;
-import java.util.concurrent.CompletableFuture;
 
-/** Records of one partition that travel in one request and share their fate. */
+/** Records of one partition that travel in one request, unless the broker rejects some of them. */
 final class Batch {
   private static final int RECORDS_MAX = 20_000;
   // About what the objects of a record take on the heap, so that tiny records are bounded too.
-  private static final int RECORD_OVERHEAD_BYTES = 160;
+  private static final int RECORD_OVERHEAD_BYTES = 200;
 
   final long createdAtMs = EventLoop.nowMs();
+  // Those that are neither stored nor rejected yet.
   final List<PublishRecord> records = new ArrayList<>();
+  // The topic as it was when the partition was chosen.
+  final Topic topic;
   // How many restores of the cluster were known when the batch was created.
   final int restores;
   long memoryBytes;
+  // The partition was chosen by the key of a record.
+  boolean hashed;
   // Takes no more records, and does not linger.
   boolean sealed;
   boolean sent;
   // An attempt may have stored it.
   boolean inDoubt;
-  private final List<CompletableFuture<Receipt>> futures = new ArrayList<>();
+  // The most records in one request. It shrinks to isolate a record that is too large.
+  int partRecords = RECORDS_MAX;
+  // A request has had fewer records than an earlier one with the same sequence number.
+  boolean divided;
+  // Those of the records, and those of all records that the batch has had.
+  private final List<Delivery> deliveries = new ArrayList<>();
+  private final List<Delivery> allDeliveries = new ArrayList<>();
   private int wireBytes;
 
-  Batch(int restores) {
+  Batch(Topic topic, int restores) {
+    this.topic = topic;
     this.restores = restores;
   }
 
@@ -34,49 +47,70 @@ final class Batch {
     return record.getSerializedSize() + RECORD_OVERHEAD_BYTES * (1L + record.getHeadersCount());
   }
 
-  boolean takes(PublishRecord record, int bytesMax) {
+  boolean takes(Topic current, PublishRecord record, int bytesMax) {
     // The broker splits a request whose times are further apart, and may then not know its repeat.
     long apartMs = Math.abs(record.getTimestampMs() - records.get(0).getTimestampMs());
     return !sealed
+        && (current == topic || current.getTopicId().equals(topic.getTopicId()))
         && wireBytes + record.getSerializedSize() <= bytesMax
         && apartMs < Integer.MAX_VALUE;
   }
 
-  CompletableFuture<Receipt> add(PublishRecord record, int bytesMax) {
-    CompletableFuture<Receipt> future = new CompletableFuture<>();
+  void add(PublishRecord record, Delivery delivery, int bytesMax) {
     records.add(record);
-    futures.add(future);
+    deliveries.add(delivery);
+    allDeliveries.add(delivery);
     wireBytes += record.getSerializedSize();
     memoryBytes += memoryOf(record);
     sealed = wireBytes >= bytesMax || records.size() == RECORDS_MAX;
-    return future;
   }
 
-  void succeed(TopicPartition name, List<PublishedRecord> places) {
-    for (int index = 0; index < futures.size(); index++) {
-      PublishedRecord place = index < places.size() ? places.get(index) : null;
-      OptionalLong offset =
-          place != null && place.hasOffset()
-              ? OptionalLong.of(place.getOffset())
-              : OptionalLong.empty();
-      long timeMs = place != null ? place.getTimestampMs() : records.get(index).getTimestampMs();
-      futures.get(index).complete(new Receipt(name.topic(), name.partition(), offset, timeMs));
-    }
+  /** Returns the records for the next request. */
+  List<PublishRecord> part() {
+    return records.subList(0, Math.min(partRecords, records.size()));
   }
 
-  /** Removes the records that an error rejects, and returns the task that fails their futures. */
-  Runnable removeRejected(MillstreamException error) {
-    List<CompletableFuture<Receipt>> rejected = new ArrayList<>();
-    for (int index : error.rejectedRecords().stream().toArray()) {
+  /** Removes the records of the last request, and returns the task that completes their futures. */
+  Runnable removeStored(TopicPartition name, List<PublishedRecord> places) {
+    List<PublishRecord> stored = List.copyOf(part());
+    List<Delivery> done = List.copyOf(deliveries.subList(0, stored.size()));
+    deliveries.subList(0, stored.size()).clear();
+    part().clear();
+    partRecords = Math.min(2 * partRecords, RECORDS_MAX);
+    return () -> {
+      for (int index = 0; index < done.size(); index++) {
+        PublishedRecord place = index < places.size() ? places.get(index) : null;
+        OptionalLong offset =
+            place != null && place.hasOffset()
+                ? OptionalLong.of(place.getOffset())
+                : OptionalLong.empty();
+        long timeMs = place != null ? place.getTimestampMs() : stored.get(index).getTimestampMs();
+        var receipt = new Receipt(name.topic(), name.partition(), offset, timeMs);
+        done.get(index).future.complete(receipt);
+      }
+    };
+  }
+
+  /** Removes the records with some indexes, and returns the task that fails their futures. */
+  Runnable removeRejected(BitSet indexes, MillstreamException error) {
+    List<Delivery> rejected = new ArrayList<>();
+    for (int index : indexes.stream().toArray()) {
       int place = index - rejected.size();
       records.remove(place);
-      rejected.add(futures.remove(place));
+      rejected.add(deliveries.remove(place));
     }
-    return () -> rejected.forEach(future -> future.completeExceptionally(error));
+    MillstreamException outcome = error.withIndeterminate(inDoubt);
+    return () -> rejected.forEach(delivery -> delivery.fail(outcome));
   }
 
   void fail(MillstreamException error) {
     MillstreamException outcome = error.withIndeterminate(inDoubt);
-    futures.forEach(future -> future.completeExceptionally(outcome));
+    deliveries.forEach(delivery -> delivery.fail(outcome));
+  }
+
+  /** Fails the futures that a crash has left incomplete. Their records may be stored. */
+  void failIncomplete(MillstreamException error) {
+    MillstreamException outcome = error.withIndeterminate(true);
+    allDeliveries.forEach(delivery -> delivery.future.completeExceptionally(outcome));
   }
 }

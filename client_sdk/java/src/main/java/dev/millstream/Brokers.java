@@ -2,10 +2,8 @@ package dev.millstream;
 
 import com.google.protobuf.MessageLite;
 import io.grpc.CallOptions;
-import io.grpc.ConnectivityState;
-import io.grpc.ManagedChannel;
+import io.grpc.ClientCall;
 import io.grpc.MethodDescriptor;
-import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
@@ -16,16 +14,13 @@ import java.util.concurrent.TimeUnit;
 
 /** The connections of a client, and its choice of a broker for calls that any of them serves. */
 final class Brokers {
-  private static final int MESSAGE_BYTES_MAX = 16 << 20;
-  // Fixed, because gRPC would let the unread bytes of each stream grow to 8 MiB.
-  private static final int STREAM_WINDOW_BYTES = 1 << 20;
   // Beyond request.timeout.ms, a request gets the time to upload it at 8 kB/s.
   private static final int UPLOAD_BYTES_PER_MS_MIN = 8;
 
   final EventLoop loop;
   final ClientConfig config;
   final Warnings warnings = new Warnings();
-  private final Map<String, ManagedChannel> channels = new HashMap<>();
+  private final Map<String, Connections> connections = new HashMap<>();
   private final Map<String, Long> timedOutAtMs = new HashMap<>();
   private List<String> addresses;
   private String chosen;
@@ -69,9 +64,9 @@ final class Brokers {
     if (!live.contains(chosen)) {
       avoid(chosen);
     }
-    for (String address : List.copyOf(channels.keySet())) {
+    for (String address : List.copyOf(connections.keySet())) {
       if (!live.contains(address)) {
-        channels.remove(address).shutdownNow();
+        connections.remove(address).close();
       }
     }
   }
@@ -94,15 +89,14 @@ final class Brokers {
       Call.Callback<A> onAnswer,
       Call.Callback<MillstreamException> onFailure) {
     CallOptions options = CallOptions.DEFAULT.withExecutor(loop);
-    if (method.getType().serverSendsOneMessage()) {
+    boolean isStream = !method.getType().serverSendsOneMessage();
+    if (!isStream) {
       long uploadMs = request.getSerializedSize() / UPLOAD_BYTES_PER_MS_MIN;
       options =
           options.withDeadlineAfter(config.requestTimeoutMs + uploadMs, TimeUnit.MILLISECONDS);
     }
-    ManagedChannel channel = channels.computeIfAbsent(address, this::connect);
-    if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
-      channel.resetConnectBackoff(); // gRPC's own pauses grow to two minutes
-    }
+    connections.computeIfAbsent(address, _ -> new Connections(address, config));
+    Connections.Connection connection = connections.get(address).choose(isStream);
     Login.Attempt attempt = config.login.attempt(address);
     options = options.withCallCredentials(attempt);
     Call.Callback<A> answered =
@@ -121,32 +115,26 @@ final class Brokers {
           if (!error.isFinal()) {
             avoid(address);
           }
+          noteFailure(address, error);
           onFailure.accept(error);
         };
-    var call =
-        new Call<>(address, channel.newCall(method, options), method.getType(), answered, failed);
+    ClientCall<Q, A> wire = connection.channel().newCall(method, options);
+    var call = new Call<>(address, wire, method.getType(), answered, failed);
+    if (isStream) {
+      connection.streams().add(call);
+    }
     call.start(request);
     return call;
   }
 
-  void close() {
-    channels.values().forEach(ManagedChannel::shutdownNow);
+  /** Reconnects to an address after an error that the wrong node would return. */
+  void noteFailure(String address, MillstreamException error) {
+    if (error.is("NOT_LEADER", "UNAVAILABLE", "UNSUPPORTED") && connections.containsKey(address)) {
+      connections.get(address).reconnect();
+    }
   }
 
-  private ManagedChannel connect(String address) {
-    var builder =
-        NettyChannelBuilder.forTarget(
-            "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), config.credentials);
-    if (config.login.needsLoopback()) {
-      builder.proxyDetector(target -> null); // a proxy would receive the credentials in plaintext
-    }
-    return builder
-        .userAgent(config.clientId)
-        .disableRetry()
-        .maxInboundMessageSize(MESSAGE_BYTES_MAX)
-        .flowControlWindow(STREAM_WINDOW_BYTES)
-        .keepAliveTime(config.keepaliveTimeMs, TimeUnit.MILLISECONDS)
-        .keepAliveTimeout(config.keepaliveTimeoutMs, TimeUnit.MILLISECONDS)
-        .build();
+  void close() {
+    connections.values().forEach(Connections::close);
   }
 }

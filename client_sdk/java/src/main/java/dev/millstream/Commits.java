@@ -1,12 +1,16 @@
 package dev.millstream;
 
+import static java.util.Comparator.comparingLong;
+
 import dev.millstream.v1.OffsetCommit;
 import dev.millstream.v1.OffsetCommitResult;
 import dev.millstream.v1.SessionCommitResult;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BinaryOperator;
 import java.util.function.BooleanSupplier;
 
 /** The commits of a member: one under way at a time, and repeated until it is answered. */
@@ -33,22 +37,51 @@ final class Commits {
       progress.commitError = null;
       progress.commitProcessed();
     }
+    await(() -> all.stream().allMatch(one -> one.toCommit == null || one.commitError != null));
+    for (Progress progress : all) {
+      if (progress.commitError != null) {
+        throw progress.commitError;
+      }
+    }
+  }
+
+  /** Commits some records, and waits. Returns false if it had to leave some of them out. */
+  boolean commitAndWait(List<Record> records) {
+    Map<Progress, Record> last = new HashMap<>();
+    boolean complete = true;
+    for (Record record : records) {
+      Progress progress = record.origin().progress;
+      PartitionReader reader =
+          ownership.reader(new TopicPartition(record.topic(), record.partition()));
+      if (reader != null && reader.progress == progress && !progress.isOutdated(record)) {
+        last.merge(progress, record, BinaryOperator.maxBy(comparingLong(Record::offset)));
+      } else {
+        complete = false;
+      }
+    }
+    last.forEach(Progress::commitThrough);
+    // Other threads may keep adding commits, so this waits only for its own records.
+    await(
+        () ->
+            last.keySet().stream()
+                .allMatch(one -> one.toCommit == null || one.isCommitted(last.get(one))));
+    for (Progress progress : last.keySet()) {
+      if (!progress.isCommitted(last.get(progress))) {
+        throw progress.commitError;
+      }
+    }
+    return complete;
+  }
+
+  private void await(BooleanSupplier answered) {
     brokers.loop.wake();
     try {
-      long deadlineMs = EventLoop.nowMs() + config.apiTimeoutMs;
-      BooleanSupplier answered =
-          () -> all.stream().allMatch(one -> one.toCommit == null || one.commitError != null);
-      if (!brokers.loop.await(answered, deadlineMs)) {
+      if (!brokers.loop.await(answered, EventLoop.nowMs() + config.apiTimeoutMs)) {
         throw Errors.timedOut(
             "the commit took longer than default.api.timeout.ms", backoff.lastError);
       }
     } catch (MillstreamException unanswered) {
       throw unanswered.withIndeterminate(true);
-    }
-    for (Progress progress : all) {
-      if (progress.commitError != null) {
-        throw progress.commitError;
-      }
     }
   }
 
@@ -122,7 +155,7 @@ final class Commits {
       }
       if (sent.getValue().equals(progress.toCommit)) {
         progress.toCommit = null;
-        progress.commitError = error;
+        progress.commitError = error != null ? error : progress.commitError;
       }
     }
     underWay.clear();

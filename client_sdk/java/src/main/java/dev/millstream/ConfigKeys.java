@@ -19,6 +19,10 @@ final class ConfigKeys {
     return new MillstreamException("INVALID_CONFIG", sentence);
   }
 
+  boolean has(String key) {
+    return unread.containsKey(key);
+  }
+
   String text(String key, String otherwise) {
     return Objects.requireNonNullElse(unread.remove(key), otherwise);
   }

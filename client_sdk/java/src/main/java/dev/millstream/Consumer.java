@@ -16,9 +16,10 @@ import java.util.concurrent.TimeUnit;
  * Reads records from topics. With a {@code group.id}, it shares their partitions with the other
  * members of the group. Otherwise it reads all partitions.
  *
- * <p>Records count as processed at the next {@link #poll} or {@link #commit}, and only processed
- * records are committed. Therefore poll, process and commit in one thread. Another thread may stop
- * the consumer with an interrupt or with {@link #close}.
+ * <p>Records count as processed at the next {@link #poll} or {@link #commit()}, and only processed
+ * records are committed. Therefore poll and process in one thread, or turn automatic commits off
+ * and use {@link #commit(Collection)}. Another thread may stop the consumer with an interrupt or
+ * with {@link #close}.
  */
 public final class Consumer implements AutoCloseable {
   private final EventLoop loop = new EventLoop();
@@ -159,12 +160,8 @@ public final class Consumer implements AutoCloseable {
    * the session has expired, keep polling. The records are redelivered to this or another member.
    */
   public void commit() {
-    if (session == null) {
-      throw ConfigKeys.invalid("a commit needs a group.id");
-    }
     synchronized (loop) {
-      loop.checkRunning();
-      session.checkLease();
+      checkMayCommit();
       if (!ownership.lost.isEmpty()) {
         throw new MillstreamException(
             "UNKNOWN_MEMBER", "the group session has expired since the last poll");
@@ -175,6 +172,30 @@ public final class Consumer implements AutoCloseable {
         ownership.markProcessed();
       }
       session.commits.commitAndWait();
+    }
+  }
+
+  /**
+   * Commits these records and all earlier records of their partitions, and waits for the result.
+   * Any thread may call this method. It needs {@code enable.auto.commit=false}, and never lowers a
+   * committed offset.
+   *
+   * @return false if some records were left out, because their partition was revoked, lost or moved
+   *     by a seek after their poll. The partition's next owner may receive them again.
+   * @throws MillstreamException if the commit fails
+   */
+  public boolean commit(Collection<Record> records) {
+    List<Record> copy = List.copyOf(records);
+    if (copy.stream().anyMatch(record -> record.origin() == null)) {
+      throw new IllegalArgumentException("only records that a poll has returned can be committed");
+    }
+    if (config.autoCommit) {
+      throw ConfigKeys.invalid(
+          "commit(records) needs enable.auto.commit=false, or the next poll would commit them all");
+    }
+    synchronized (loop) {
+      checkMayCommit();
+      return session.commits.commitAndWait(copy);
     }
   }
 
@@ -218,8 +239,8 @@ public final class Consumer implements AutoCloseable {
 
   /**
    * Releases the partitions, leaves the group and disconnects. The records of the last poll are not
-   * committed, because processing them may have failed. Call {@link #commit} first if they were
-   * processed.
+   * committed, because processing them may have failed. Call {@link #commit()} first if they were
+   * processed. A warning reports how many records remain uncommitted.
    */
   @Override
   public void close() {
@@ -239,24 +260,47 @@ public final class Consumer implements AutoCloseable {
         revoke(inUse);
       }
     } finally {
-      leave();
-      if (interrupted) {
-        Thread.currentThread().interrupt();
+      try {
+        leave(inUse);
+      } finally {
+        if (interrupted) {
+          Thread.currentThread().interrupt();
+        }
       }
     }
   }
 
-  private void leave() {
+  private void leave(List<PartitionReader> released) {
     synchronized (loop) {
       try {
+        loop.checkRunning();
         if (session != null) {
           loop.await(() -> !ownership.releasing(), EventLoop.NEVER);
           session.leaveAndWait();
+          warnOfUncommitted(released);
         }
       } finally {
         loop.stop();
       }
     }
+  }
+
+  private void warnOfUncommitted(List<PartitionReader> released) {
+    long count = released.stream().mapToLong(one -> one.progress.uncommittedRecords()).sum();
+    if (count > 0) {
+      Warnings.always(
+          ("the consumer was closed with uncommitted records (%d), which group %s will receive"
+                  + " again; call commit() before close() if they were processed")
+              .formatted(count, config.groupId));
+    }
+  }
+
+  private void checkMayCommit() {
+    if (session == null) {
+      throw ConfigKeys.invalid("a commit needs a group.id");
+    }
+    loop.checkRunning();
+    session.checkLease();
   }
 
   private void checkOpen() {
@@ -317,9 +361,19 @@ public final class Consumer implements AutoCloseable {
     }
     List<PartitionReader> arriving = ownership.arriving();
     ownership.use(arriving);
-    return arriving.isEmpty()
-        ? null
-        : () -> listener.afterAssigned(this, Ownership.names(arriving));
+    return arriving.isEmpty() ? null : () -> announce(arriving);
+  }
+
+  /** A listener that fails may not have sought yet, so its partitions must not be read. */
+  private void announce(List<PartitionReader> arriving) {
+    try {
+      listener.afterAssigned(this, Ownership.names(arriving));
+    } catch (Throwable error) {
+      synchronized (loop) {
+        ownership.postpone(arriving);
+      }
+      throw error;
+    }
   }
 
   private void revoke(List<PartitionReader> leaving) {

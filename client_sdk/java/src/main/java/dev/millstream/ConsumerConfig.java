@@ -23,7 +23,10 @@ final class ConsumerConfig extends ClientConfig {
     groupId = keys.text("group.id", "");
     instanceId = keys.text("group.instance.id", "");
     assignor = keys.choice("partition.assignment.strategy", "uniform", "range");
-    offsetReset = keys.choice("auto.offset.reset", "latest", "earliest", "none");
+    offsetReset =
+        inGroup()
+            ? keys.choice("auto.offset.reset", "earliest", "latest", "none")
+            : keys.choice("auto.offset.reset", "latest", "earliest", "none");
     autoCommit = keys.choice("enable.auto.commit", "true", "false").equals("true") && inGroup();
     autoCommitIntervalMs = keys.number("auto.commit.interval.ms", 5_000, 1);
     apiTimeoutMs = keys.number("default.api.timeout.ms", 60_000, 1);

@@ -47,6 +47,12 @@ final class Errors {
     return new MillstreamException("CLOSED", "the client is closed");
   }
 
+  static MillstreamException crashed(Throwable cause) {
+    var error = new MillstreamException("INTERNAL", "the client has stopped after " + cause);
+    error.initCause(cause);
+    return error;
+  }
+
   static MillstreamException timedOut(String message, MillstreamException last) {
     String cause = last == null ? "" : "; the last failure was: " + last.getMessage();
     return new MillstreamException("TIMED_OUT", message + cause, true, false, 0);
@@ -102,7 +108,9 @@ final class Errors {
     }
     String text = address + ": " + message.replaceFirst("(?s)\n.*", "") + cause;
     boolean unanswered = INDETERMINATE.contains(reason);
-    return new MillstreamException(reason, text, unanswered, unanswered, 0);
+    // Every broker has the methods that this client calls, so the node is not a broker.
+    boolean retriable = unanswered || reason.equals("UNSUPPORTED");
+    return new MillstreamException(reason, text, retriable, unanswered, 0);
   }
 
   private static boolean retriable(String reason, String advice) {

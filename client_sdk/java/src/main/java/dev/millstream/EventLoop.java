@@ -22,6 +22,8 @@ final class EventLoop implements Executor {
   private long wakeAtMs;
   private Runnable onStop;
   private volatile boolean stopped;
+  // The error that has stopped a thread of the client, or null.
+  private volatile Throwable crash;
 
   /** Monotonic, and never negative. */
   static long nowMs() {
@@ -68,8 +70,18 @@ final class EventLoop implements Executor {
 
   void checkRunning() {
     if (stopped) {
-      throw Errors.closed();
+      throw stopReason();
     }
+  }
+
+  void checkNotCrashed() {
+    if (crash != null) {
+      throw stopReason();
+    }
+  }
+
+  MillstreamException stopReason() {
+    return crash == null ? Errors.closed() : Errors.crashed(crash);
   }
 
   /** Lets go of the monitor until the condition holds (true) or the deadline passes (false). */
@@ -99,6 +111,15 @@ final class EventLoop implements Executor {
     }
   }
 
+  /** Stops the client, and fails its pending and later calls with this cause. */
+  synchronized void crash(Throwable cause) {
+    if (!stopped) {
+      crash = cause;
+      stop();
+      Warnings.always(stopReason().getMessage());
+    }
+  }
+
   private void run(Runnable advance) {
     try {
       while (!stopped) {
@@ -118,10 +139,8 @@ final class EventLoop implements Executor {
           notifyAll();
         }
       }
-    } catch (InterruptedException interrupt) {
-      Thread.currentThread().interrupt();
-    } finally {
-      stop(); // whatever ended this thread, nobody may go on waiting for it
+    } catch (Throwable cause) {
+      crash(cause);
     }
   }
 }

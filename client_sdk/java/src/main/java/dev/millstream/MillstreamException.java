@@ -47,7 +47,8 @@ public final class MillstreamException extends RuntimeException {
   /**
    * Returns a name from {@code errors.proto} without its prefix, such as {@code UNKNOWN_TOPIC}, or
    * one of the client's own reasons, {@code CLOSED} and {@code INTERRUPTED}. Newer servers may add
-   * reasons.
+   * reasons. If an error such as {@link OutOfMemoryError} stops a thread of the client, all calls
+   * fail with {@code INTERNAL}, and that error is the cause.
    */
   public String reason() {
     return reason;
@@ -129,11 +130,17 @@ public final class MillstreamException extends RuntimeException {
   }
 
   MillstreamException withIndeterminate(boolean value) {
-    return new MillstreamException(reason, getMessage(), retriable, value, retryAfterMs, denial);
+    return copy(getMessage(), value);
   }
 
   MillstreamException withMessage(String message) {
-    return new MillstreamException(reason, message, retriable, indeterminate, retryAfterMs, denial);
+    return copy(message, indeterminate);
+  }
+
+  private MillstreamException copy(String message, boolean inDoubt) {
+    var copy = new MillstreamException(reason, message, retriable, inDoubt, retryAfterMs, denial);
+    copy.initCause(getCause());
+    return copy;
   }
 
   private Optional<String> detail(String key) {

@@ -88,13 +88,19 @@ final class Ownership {
 
   void assign(Map<TopicPartition, ByteString> topicIds) {
     target = topicIds;
-    arriving().stream().filter(reader -> !wanted(reader)).forEach(this::drop);
-    addMissing();
+    dropUnwanted();
     assignedBefore = true;
   }
 
   void use(List<PartitionReader> some) {
     inUse.addAll(some);
+  }
+
+  /** Lets the next poll announce the partitions again. */
+  void postpone(List<PartitionReader> some) {
+    some.forEach(inUse::remove);
+    dropUnwanted();
+    brokers.loop.wake();
   }
 
   void markProcessed() {
@@ -166,6 +172,11 @@ final class Ownership {
 
   private boolean wanted(PartitionReader reader) {
     return reader.topicId.equals(target.get(reader.name));
+  }
+
+  private void dropUnwanted() {
+    arriving().stream().filter(reader -> !wanted(reader)).forEach(this::drop);
+    addMissing();
   }
 
   private void addMissing() {

@@ -53,6 +53,9 @@ final class PartitionReader {
   // Of the record before that, if known. With it the broker notices a log that was cut.
   private Integer lastEpoch;
   private boolean needsCommitted;
+  // The position is a log end offset that the group has not committed yet. After a crash or a
+  // rebalance, the next owner would find a later one, and skip the records in between.
+  private boolean tentative;
   private Call<?, ?> lookup;
   private Call<?, ?> stream;
   private boolean confirmed;
@@ -105,7 +108,7 @@ final class PartitionReader {
     while (!buffer.isEmpty() && records.size() < config.pollRecords) {
       last = buffer.remove();
       bufferedBytes -= last.getSerializedSize() + RECORD_OVERHEAD_BYTES;
-      records.add(Record.of(name.topic(), last));
+      records.add(Record.of(name.topic(), last, progress.deliver(last.getLeaderEpoch())));
     }
     if (last != null) {
       // What follows an empty buffer may be the end of a gap.
@@ -153,6 +156,7 @@ final class PartitionReader {
     bufferedBytes = 0;
     failure = null;
     needsCommitted = false;
+    tentative = false;
     nextOffset = UNKNOWN;
     lastEpoch = null;
     backoff.reset();
@@ -171,6 +175,17 @@ final class PartitionReader {
     if (paused && bufferedBytes <= bufferBytesMax) {
       paused = false;
       stream.requestNext();
+    }
+    if (tentative && !needsCommitted) {
+      if (progress.toCommit != null) {
+        return;
+      }
+      tentative = progress.committed == null;
+      if (tentative) {
+        // The commit has failed, perhaps because an earlier owner's commit has arrived.
+        needsCommitted = true;
+        backoff.failed(progress.commitError);
+      }
     }
     // With an empty buffer, a reset cannot move the position past records that wait for a poll.
     if (Call.underWay(stream) || Call.underWay(lookup) || hasNews() || !backoff.due()) {
@@ -212,7 +227,11 @@ final class PartitionReader {
         Integer epoch = stored.hasLeaderEpoch() ? stored.getLeaderEpoch() : null;
         continueAt(new Progress.Mark(stored.getOffset(), epoch));
         progress.committed = progress.polled;
+        progress.markProcessed(); // replaces a tentative position
       }
+    }
+    if (tentative) {
+      progress.commitProcessed();
     }
   }
 
@@ -243,15 +262,37 @@ final class PartitionReader {
         cluster.route(name),
         toEnd ? LATEST : EARLIEST,
         offset -> {
-          if (nextOffset != UNKNOWN) {
+          boolean isFirst = nextOffset == UNKNOWN;
+          if (!isFirst) {
             Warnings.always(
                 "%s is reset to offset %d, so records may be skipped: %s"
                     .formatted(name, offset, cause.getMessage()));
-          } else if (toEnd && config.autoCommit) {
-            // The next owner would find a later end, and skip what came in between.
-            progress.commit(new Progress.Mark(offset, null));
           }
           moveTo(offset);
+          if (isFirst && toEnd && config.inGroup()) {
+            tentative = true;
+            progress.markProcessed();
+            progress.commitProcessed();
+          } else {
+            subscribe();
+          }
+        });
+  }
+
+  /** Continues at the log start offset if the position was deleted. Otherwise it is too high. */
+  private void outOfRange(MillstreamException cause) {
+    listOffset(
+        cluster.route(name),
+        EARLIEST,
+        start -> {
+          if (start <= nextOffset) {
+            reset(config.offsetReset, cause);
+            return;
+          }
+          Warnings.always(
+              "%s: offsets %d to %d were deleted before they were read; continuing at offset %d"
+                  .formatted(name, nextOffset, start - 1, start));
+          moveTo(start);
           subscribe();
         });
   }
@@ -268,9 +309,10 @@ final class PartitionReader {
           if (answer.getErrorValue() == 0) {
             then.accept(answer.getOffset());
           } else {
-            failed(
-                Errors.ofResult(
-                    answer.getErrorValue(), name + ": " + answer.getMessage(), answer.getRetry()));
+            String message = name + ": " + answer.getMessage();
+            var error = Errors.ofResult(answer.getErrorValue(), message, answer.getRetry());
+            brokers.noteFailure(address, error);
+            failed(error);
           }
         };
     lookup =
@@ -350,8 +392,10 @@ final class PartitionReader {
 
   private void failed(MillstreamException error) {
     disconnect();
-    if (error.is("OFFSET_OUT_OF_RANGE")) {
-      reset(config.offsetReset, error);
+    if (error.is("OFFSET_OUT_OF_RANGE") && !config.offsetReset.equals("none")) {
+      outOfRange(error);
+    } else if (error.is("OFFSET_OUT_OF_RANGE")) {
+      reset("none", error);
     } else if (error.isDenial()) {
       backoff.denied(error);
       denials.report(error);

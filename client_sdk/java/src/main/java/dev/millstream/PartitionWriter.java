@@ -6,10 +6,11 @@ import dev.millstream.v1.BrokerServiceGrpc;
 import dev.millstream.v1.PublishRecord;
 import dev.millstream.v1.PublishRequest;
 import dev.millstream.v1.PublishedRecord;
+import dev.millstream.v1.Topic;
 import java.util.ArrayDeque;
+import java.util.BitSet;
 import java.util.Deque;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 
 /**
  * Publishes the batches of one partition, one at a time, because separate calls keep no order.
@@ -51,17 +52,17 @@ final class PartitionWriter {
     backoff = new Backoff(brokers, "write to " + name);
   }
 
-  CompletableFuture<Receipt> add(PublishRecord record) {
-    if (batches.isEmpty() || !batches.getLast().takes(record, config.batchBytes)) {
-      batches.add(new Batch(cluster.restores()));
+  void add(Topic topic, PublishRecord record, boolean hashed, Delivery delivery) {
+    if (batches.isEmpty() || !batches.getLast().takes(topic, record, config.batchBytes)) {
+      batches.add(new Batch(topic, cluster.restores()));
     }
     Batch batch = batches.getLast();
-    CompletableFuture<Receipt> future = batch.add(record, config.batchBytes);
+    batch.add(record, delivery, config.batchBytes);
+    batch.hashed |= hashed;
     buffer.charge(batch, Batch.memoryOf(record));
     if (batch.sealed || batch.records.size() == 1) {
       brokers.loop.wake();
     }
-    return future;
   }
 
   void advance() {
@@ -73,6 +74,10 @@ final class PartitionWriter {
     }
     if (cluster.misses(call, name)) {
       abandonCall();
+    }
+    while (!batches.isEmpty() && !Call.underWay(call) && isMisplaced(batches.getFirst())) {
+      String message = " was recreated with another partition count or key partitioner";
+      giveUp(new MillstreamException("UNKNOWN_TOPIC", name.topic() + message, true, false, 0));
     }
     if (batches.isEmpty() || Call.underWay(call) || !backoff.due()) {
       return;
@@ -97,8 +102,19 @@ final class PartitionWriter {
 
   void close() {
     while (!batches.isEmpty()) {
-      giveUp(Errors.closed());
+      giveUp(brokers.loop.stopReason());
     }
+  }
+
+  /** Returns whether the topic was recreated so that the records belong to other partitions. */
+  private boolean isMisplaced(Batch batch) {
+    Topic topic = cluster.topic(name.topic());
+    if (topic == null || topic.getTopicId().equals(batch.topic.getTopicId())) {
+      return false;
+    }
+    return batch.hashed
+        ? !Partitioner.agree(topic, batch.topic)
+        : name.partition() >= topic.getPartitionsCount();
   }
 
   private boolean hasId() {
@@ -125,7 +141,7 @@ final class PartitionWriter {
         PublishRequest.newBuilder()
             .setTopic(name.topic())
             .setPartition(name.partition())
-            .addAllRecords(batch.records)
+            .addAllRecords(batch.part())
             .setAcks(Acks.ACKS_ALL)
             .setTimeoutMs(config.requestTimeoutMs)
             .setProducerId(producerId)
@@ -141,10 +157,22 @@ final class PartitionWriter {
   }
 
   private void stored(List<PublishedRecord> places) {
-    Batch batch = batches.remove();
-    sequence = (sequence + batch.records.size()) & Integer.MAX_VALUE;
+    Batch batch = batches.getFirst();
+    sequence = (sequence + batch.part().size()) & Integer.MAX_VALUE;
     backoff.reset();
-    buffer.finish(batch, () -> batch.succeed(name, places));
+    // The leader has expected this sequence number, so no larger attempt has stored the others.
+    batch.inDoubt = false;
+    batch.divided = false;
+    settle(batch, batch.removeStored(name, places));
+  }
+
+  /** Completes the futures of the records that have left a batch, which may be the last ones. */
+  private void settle(Batch batch, Runnable completeFutures) {
+    if (batch.records.isEmpty()) {
+      buffer.finish(batches.remove(), completeFutures);
+    } else {
+      buffer.complete(batch, completeFutures);
+    }
   }
 
   private void failed(MillstreamException error) {
@@ -155,10 +183,16 @@ final class PartitionWriter {
       // A restored log that rejects the sequence does not hold the batch, whatever the old log did.
       batch.inDoubt = false;
     }
-    if (error.is("DUPLICATE_SEQUENCE")) {
+    // After a division, the sequence number may be that of other records.
+    if (error.is("DUPLICATE_SEQUENCE") && !batch.divided) {
       stored(List.of());
     } else if (!error.rejectedRecords().isEmpty()) {
-      reject(batch, error);
+      // The leader has expected this sequence number, so no earlier attempt has stored the batch.
+      batch.inDoubt = false;
+      nextEpoch();
+      reject(batch, error.rejectedRecords(), error);
+    } else if (error.is("RECORD_TOO_LARGE", "REQUEST_TOO_LARGE") && batch.records.size() > 1) {
+      isolate(batch, error);
     } else if (forgotten && !batch.inDoubt) {
       // A batch in doubt fails instead: under another epoch it could be stored twice.
       nextEpoch();
@@ -171,17 +205,23 @@ final class PartitionWriter {
     }
   }
 
-  /** Fails the records that a policy rejects. The others are sent again under a new epoch. */
-  private void reject(Batch batch, MillstreamException error) {
-    // The leader has expected this sequence number, so no earlier attempt has stored the batch.
-    batch.inDoubt = false;
-    if (error.rejectedRecords().cardinality() == batch.records.size()) {
-      giveUp(error);
-      return;
+  /**
+   * Halves the request until the record that is too large fails alone. The epoch stays, so that the
+   * leader rejects the other records if an attempt has stored them before the limit was lowered.
+   */
+  private void isolate(Batch batch, MillstreamException error) {
+    batch.divided = true;
+    if (batch.part().size() > 1) {
+      batch.partRecords = batch.part().size() / 2;
+    } else {
+      reject(batch, BitSet.valueOf(new long[] {1}), error);
     }
-    nextEpoch();
+  }
+
+  /** Fails some records of a batch. The others are sent again. */
+  private void reject(Batch batch, BitSet indexes, MillstreamException error) {
+    settle(batch, batch.removeRejected(indexes, error));
     brokers.warnings.rarely("deliver records to " + name, error);
-    buffer.completeEarly(batch.removeRejected(error));
   }
 
   private void giveUp(MillstreamException cause) {
@@ -192,8 +232,8 @@ final class PartitionWriter {
     if (batch.sent) {
       nextEpoch(); // or the next batch could pass for a repeat of this one
     }
-    brokers.warnings.rarely("deliver records to " + name, error);
     buffer.finish(batch, () -> batch.fail(error));
+    brokers.warnings.rarely("deliver records to " + name, error);
   }
 
   private void abandonCall() {

@@ -8,7 +8,7 @@ import java.util.concurrent.CompletableFuture;
 
 /**
  * Sends records to topics. Retries neither duplicate records nor reorder them within a partition. A
- * producer is thread-safe. Close it before the program exits, or buffered records are lost.
+ * producer is thread-safe. Close it before the program exits, to learn of any record that failed.
  */
 public final class Producer implements AutoCloseable {
   private final EventLoop loop = new EventLoop();
@@ -20,6 +20,7 @@ public final class Producer implements AutoCloseable {
   private final Partitioner partitioner;
   private final Map<String, TopicLookup> lookups = new HashMap<>();
   private final Map<TopicPartition, PartitionWriter> writers = new HashMap<>();
+  private final ExitHook exitHook;
   private boolean closing;
 
   /** Builds a producer. */
@@ -47,7 +48,8 @@ public final class Producer implements AutoCloseable {
     cluster = new Cluster(brokers, () -> {}, this::restored);
     ids = new ProducerIds(brokers);
     buffer = new SendBuffer(loop, config.bufferBytes);
-    partitioner = new Partitioner(config.batchBytes);
+    partitioner = new Partitioner(config, this::hasPendingRecords);
+    exitHook = new ExitHook("millstream-exit", buffer::flushAtExit);
     loop.start("millstream-producer", this::advance, this::stopped);
   }
 
@@ -58,8 +60,9 @@ public final class Producer implements AutoCloseable {
 
   /**
    * Buffers a record for sending. Blocks for up to {@code max.block.ms} if the topic's metadata is
-   * not known yet or the buffer is full. Every failure is reported through the future, as a
-   * {@link MillstreamException}.
+   * not known yet or the buffer is full. A failure completes the future with a {@link
+   * MillstreamException}. If the program does not receive it there, {@link #flush} or {@link
+   * #close} throws it.
    *
    * <p>The callbacks of all futures share one thread, so they must not wait for other sends.
    * Cancelling a future does not cancel the send.
@@ -67,34 +70,45 @@ public final class Producer implements AutoCloseable {
   public CompletableFuture<Receipt> send(ProducerRecord record) {
     PublishRecord wire = record.stamped();
     long deadlineMs = EventLoop.nowMs() + config.blockMs;
+    Delivery delivery = new Delivery(buffer);
     synchronized (loop) {
       try {
         checkOpen();
         checkSize(wire);
-        Topic topic = awaitTopic(record, deadlineMs);
+        do { // the waits let go of the monitor, so the topic may change
+          awaitTopic(record, deadlineMs);
+          buffer.awaitRoom(Batch.memoryOf(wire), deadlineMs);
+          checkOpen();
+        } while (!knows(record));
+        Topic topic = cluster.topic(record.topic);
         int number = record.partition != null ? record.partition : partitioner.choose(topic, wire);
-        buffer.awaitRoom(Batch.memoryOf(wire), deadlineMs);
-        checkOpen(); // the waits let go of the monitor
-        return writers
+        boolean hashed = record.partition == null && partitioner.hashes(topic, wire);
+        writers
             .computeIfAbsent(
                 new TopicPartition(record.topic, number),
                 name -> new PartitionWriter(name, config, brokers, cluster, ids, buffer))
-            .add(wire);
+            .add(topic, wire, hashed, delivery);
       } catch (MillstreamException error) {
+        delivery.fail(error);
         brokers.warnings.rarely("send a record to " + record.topic, error);
-        return CompletableFuture.failedFuture(error);
       }
     }
+    return delivery.future;
   }
 
   /**
    * Sends all buffered records, and returns when the futures of all earlier sends are complete.
-   * Check those futures for errors.
    *
-   * @throws MillstreamException {@code INTERRUPTED}, in which case delivery continues
+   * <p>It throws the first failure that the program has not received from an earlier flush or from
+   * a future: with {@code join} or {@code get}, or in a stage such as {@code whenComplete}. The
+   * record may be that of another thread, so threads that share a producer should wait for their
+   * own futures instead.
+   *
+   * @throws MillstreamException the failure of a record, with the number of failed records in its
+   *     message, or {@code INTERRUPTED}, in which case delivery continues
    */
   public void flush() {
-    refuseInCallback();
+    buffer.rejectInCallback("flush");
     synchronized (loop) {
       buffer.flush();
     }
@@ -103,12 +117,13 @@ public final class Producer implements AutoCloseable {
   /**
    * Flushes and disconnects, even if the thread's interrupt flag is already set.
    *
-   * @throws MillstreamException {@code INTERRUPTED} if the thread is interrupted while it waits, in
-   * which case the remaining records fail
+   * @throws MillstreamException the failure of a record, as {@link #flush} does, or {@code
+   *     INTERRUPTED} if the thread is interrupted while it waits, in which case the remaining
+   *     records fail
    */
   @Override
   public void close() {
-    refuseInCallback();
+    buffer.rejectInCallback("close");
     boolean interrupted = Thread.interrupted();
     synchronized (loop) {
       try {
@@ -123,13 +138,13 @@ public final class Producer implements AutoCloseable {
     }
   }
 
-  private void refuseInCallback() {
-    if (buffer.inCallback()) {
-      throw new IllegalStateException("flush and close would deadlock in a callback");
-    }
+  private boolean hasPendingRecords(TopicPartition name) {
+    PartitionWriter writer = writers.get(name);
+    return writer != null && writer.hasBatches();
   }
 
   private void checkOpen() {
+    loop.checkRunning();
     if (closing) {
       throw Errors.closed();
     }
@@ -150,16 +165,16 @@ public final class Producer implements AutoCloseable {
         && (record.partition == null || record.partition < topic.getPartitionsCount());
   }
 
-  private Topic awaitTopic(ProducerRecord record, long deadlineMs) {
+  private void awaitTopic(ProducerRecord record, long deadlineMs) {
     if (knows(record)) {
-      return cluster.topic(record.topic);
+      return;
     }
     TopicLookup lookup = lookUp(record.topic);
     lookup.wantedUntilMs = deadlineMs;
     loop.wake();
     loop.await(() -> knows(record) || lookup.refused(), deadlineMs);
     if (knows(record)) {
-      return cluster.topic(record.topic);
+      return;
     }
     if (lookup.backoff.lastError != null) {
       throw lookup.backoff.lastError.withIndeterminate(false);
@@ -194,9 +209,9 @@ public final class Producer implements AutoCloseable {
   }
 
   private void stopped() {
-    closing = true;
     writers.values().forEach(PartitionWriter::close);
     buffer.close();
     brokers.close();
+    exitHook.remove();
   }
 }

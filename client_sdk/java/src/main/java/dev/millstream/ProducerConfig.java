@@ -13,6 +13,8 @@ final class ProducerConfig extends ClientConfig {
   final int bufferBytes;
   final int blockMs;
   final int deliveryTimeoutMs;
+  // Empty if each topic chooses its hash.
+  final String partitioner;
 
   ProducerConfig(ConfigKeys keys) {
     super(keys);
@@ -25,7 +27,10 @@ final class ProducerConfig extends ClientConfig {
     keys.choice("acks", "all", "-1");
     keys.choice("enable.idempotence", "true");
     keys.choice("compression.type", "none");
-    keys.choice("partitioner", "consistent_random");
+    partitioner =
+        keys.has("partitioner")
+            ? keys.choice("partitioner", "consistent_random", "murmur2_random")
+            : "";
     keys.refuseUnread("producer");
     if (lingerMs >= deliveryTimeoutMs) {
       throw ConfigKeys.invalid("linger.ms must be less than delivery.timeout.ms");

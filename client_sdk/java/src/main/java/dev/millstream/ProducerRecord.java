@@ -25,7 +25,8 @@ public final class ProducerRecord {
   }
 
   /**
-   * Sets the key, which may be null. Equal keys go to the same partition, unless they are empty.
+   * Sets the key, which may be null. Equal keys go to the same partition. The hash CRC-32 treats an
+   * empty key as null.
    */
   public ProducerRecord key(byte[] key) {
     if (key == null) {

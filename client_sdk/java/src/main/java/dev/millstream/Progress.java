@@ -5,31 +5,68 @@ final class Progress {
   /** The next offset, and the leader epoch of the record before it, which may be null. */
   record Mark(long offset, Integer leaderEpoch) {}
 
-  /** A mark to commit, and how often the application had sought when it reached that mark. */
-  record Commit(Mark mark, long seeks) {}
+  /** A mark to commit, and how many seeks and delivered records have led to that mark. */
+  record Commit(Mark mark, long seeks, long records) {}
 
   Mark polled;
-  // What the application is known to be done with: it has polled again, committed or sought.
-  Mark processed;
   // Null again once the coordinator has stored or refused it.
   Commit toCommit;
   Mark committed;
   MillstreamException commitError;
+  // What the application is known to be done with: it has polled again, committed or sought.
+  private Mark processed;
   private long seeks;
   private long committedSeeks;
+  // These count the records that polls have returned, and so number them from 1.
+  private long deliveredRecords;
+  private long processedRecords;
+  private long committedRecords;
+  // The records up to this number were delivered before the position jumped.
+  private long outdatedRecords;
+
+  /** Counts a record that a poll returns. */
+  Record.Origin deliver(int leaderEpoch) {
+    return new Record.Origin(this, ++deliveredRecords, leaderEpoch);
+  }
+
+  long uncommittedRecords() {
+    return deliveredRecords - committedRecords;
+  }
+
+  boolean isCommitted(Record record) {
+    return record.origin().number <= committedRecords;
+  }
+
+  /** Returns whether a commit of the record would undo a seek or a reset. */
+  boolean isOutdated(Record record) {
+    return record.origin().number <= outdatedRecords;
+  }
 
   void markProcessed() {
     processed = polled;
+    processedRecords = deliveredRecords;
   }
 
   void commitProcessed() {
     if (processed != null && (!processed.equals(committed) || seeks > committedSeeks)) {
-      commit(processed);
+      toCommit = new Commit(processed, seeks, processedRecords);
     }
   }
 
-  void commit(Mark mark) {
-    toCommit = new Commit(mark, seeks);
+  /** Commits a record and all before it, unless a later one is committed or about to be. */
+  void commitThrough(Record record) {
+    Record.Origin origin = record.origin();
+    if (isCommitted(record) || toCommit != null && toCommit.records() >= origin.number) {
+      return;
+    }
+    // After the last record, the position may have passed a gap.
+    boolean isLast = origin.number == deliveredRecords;
+    Mark mark = isLast ? polled : new Mark(record.offset() + 1, origin.leaderEpoch);
+    toCommit = new Commit(mark, seeks, origin.number);
+    if (origin.number >= processedRecords) {
+      processed = mark;
+      processedRecords = origin.number;
+    }
   }
 
   /** Only the first offset that is stored after a seek may replace a higher one. */
@@ -40,11 +77,13 @@ final class Progress {
   void stored(Commit commit) {
     committed = commit.mark();
     committedSeeks = commit.seeks();
+    committedRecords = commit.records();
   }
 
   /** Notes that the application has chosen the position, and so is done with all before it. */
   void markSought() {
     seeks++;
+    outdatedRecords = deliveredRecords;
     markProcessed();
   }
 
@@ -57,6 +96,9 @@ final class Progress {
   }
 
   void moveTo(long offset) {
+    if (polled != null && polled.offset() > offset) {
+      outdatedRecords = deliveredRecords;
+    }
     polled = new Mark(offset, null);
     if (processed != null && processed.offset() > offset) {
       processed = polled;

@@ -17,6 +17,7 @@ import java.util.List;
  * @param key may be null
  * @param value may be null
  * @param headers in the order in which they were sent
+ * @param origin lets the consumer that returned the record commit it; null in other records
  */
 public record Record(
     String topic,
@@ -25,7 +26,21 @@ public record Record(
     long timestampMs,
     byte[] key,
     byte[] value,
-    List<Header> headers) {
+    List<Header> headers,
+    Origin origin) {
+  /** Identifies the assignment of the partition during which a record was read. */
+  public static final class Origin {
+    final Progress progress;
+    final long number;
+    final int leaderEpoch;
+
+    Origin(Progress progress, long number, int leaderEpoch) {
+      this.progress = progress;
+      this.number = number;
+      this.leaderEpoch = leaderEpoch;
+    }
+  }
+
   /** Returns the key decoded as UTF-8, or null. */
   public String keyText() {
     return key == null ? null : new String(key, UTF_8);
@@ -36,7 +51,7 @@ public record Record(
     return value == null ? null : new String(value, UTF_8);
   }
 
-  static Record of(String topic, SubscribedRecord wire) {
+  static Record of(String topic, SubscribedRecord wire, Origin origin) {
     List<Header> headers = new ArrayList<>();
     for (var one : wire.getHeadersList()) {
       headers.add(new Header(one.getName(), one.hasValue() ? one.getValue().toByteArray() : null));
@@ -48,6 +63,7 @@ public record Record(
         wire.getTimestampMs(),
         wire.hasKey() ? wire.getKey().toByteArray() : null,
         wire.hasValue() ? wire.getValue().toByteArray() : null,
-        List.copyOf(headers));
+        List.copyOf(headers),
+        origin);
   }
 }

@@ -13,6 +13,10 @@ import java.util.function.BooleanSupplier;
  * thread of their own, because they run the application's callbacks.
  */
 final class SendBuffer {
+  // How long an exiting program waits while no batch finishes.
+  private static final long EXIT_STALL_MS = 5_000;
+
+  final UnreportedFailures failures = new UnreportedFailures();
   private final EventLoop loop;
   private final ExecutorService callbacks = Executors.newSingleThreadExecutor(this::newThread);
   private final Set<Batch> batches = new HashSet<>();
@@ -24,8 +28,10 @@ final class SendBuffer {
     freeBytes = bytes;
   }
 
-  boolean inCallback() {
-    return Thread.currentThread() == callbackThread;
+  void rejectInCallback(String activity) {
+    if (inCallback()) {
+      throw new IllegalStateException(activity + " would deadlock in a callback");
+    }
   }
 
   void awaitRoom(long bytes, long deadlineMs) {
@@ -48,42 +54,81 @@ final class SendBuffer {
   }
 
   void finish(Batch batch, Runnable completeFutures) {
-    callbacks.execute(
+    complete(
+        batch,
         () -> {
           synchronized (loop) {
             freeBytes += batch.memoryBytes;
           }
-          try {
-            completeFutures.run();
-          } finally {
-            synchronized (loop) {
-              batches.remove(batch);
-              loop.notifyAll();
-            }
+          completeFutures.run();
+          synchronized (loop) {
+            batches.remove(batch);
+            loop.notifyAll();
           }
         });
   }
 
-  /** Completes some futures of a batch that is not finished yet. */
-  void completeEarly(Runnable completeFutures) {
-    callbacks.execute(completeFutures);
+  /** Runs a task that completes some futures of a batch. */
+  void complete(Batch batch, Runnable task) {
+    callbacks.execute(
+        () -> {
+          try {
+            task.run();
+          } catch (Throwable cause) { // not of a callback: its future keeps what it throws
+            loop.crash(cause);
+            batch.failIncomplete(Errors.crashed(cause));
+          }
+        });
   }
 
+  /** Waits for all earlier records, and throws the first failure that is not reported yet. */
   void flush() {
     sealAll();
     Queue<Batch> earlier = new ArrayDeque<>(batches);
-    loop.await(
-        () -> {
-          while (!earlier.isEmpty() && !batches.contains(earlier.peek())) {
-            earlier.remove();
-          }
-          return earlier.isEmpty();
-        },
-        EventLoop.NEVER);
+    loop.await(() -> allFinished(earlier), EventLoop.NEVER);
+    loop.checkNotCrashed();
+    failures.throwFirst();
+  }
+
+  /** Sends the records of a producer that is still open. Other shutdown hooks may be using it. */
+  void flushAtExit() {
+    synchronized (loop) {
+      sealAll();
+      Queue<Batch> earlier = new ArrayDeque<>(batches);
+      if (!earlier.isEmpty()) {
+        Warnings.always("the program is exiting without closing a producer; sending its records");
+      }
+      try {
+        for (int before = Integer.MAX_VALUE; earlier.size() < before; ) {
+          before = earlier.size();
+          loop.await(() -> allFinished(earlier), EventLoop.nowMs() + EXIT_STALL_MS);
+          earlier.retainAll(batches);
+        }
+        if (!earlier.isEmpty()) {
+          int count = earlier.stream().mapToInt(batch -> batch.records.size()).sum();
+          Warnings.always("records that were not acknowledged before the exit: " + count);
+        }
+        failures.throwFirst();
+      } catch (MillstreamException error) {
+        Warnings.always(error.getMessage());
+      }
+    }
   }
 
   void close() {
     callbacks.shutdown();
+  }
+
+  private boolean inCallback() {
+    return Thread.currentThread() == callbackThread;
+  }
+
+  /** Removes the finished batches from the head of a queue, and returns whether it is empty. */
+  private boolean allFinished(Queue<Batch> some) {
+    while (!some.isEmpty() && !batches.contains(some.peek())) {
+      some.remove();
+    }
+    return some.isEmpty();
   }
 
   private void sealAll() {

@@ -12,7 +12,20 @@ final class Warnings {
   private final Map<String, Long> quietUntilMs = new HashMap<>();
 
   static void always(String message) {
-    LOG.log(Level.WARNING, message);
+    // Logging frameworks, including the JDK's, stop in shutdown hooks of their own.
+    if (ExitHook.exiting() || !log(message)) {
+      System.err.println("WARNING dev.millstream: " + message);
+    }
+  }
+
+  /** Returns false if a handler of the application fails, which must not stop the client. */
+  private static boolean log(String message) {
+    try {
+      LOG.log(Level.WARNING, message);
+      return true;
+    } catch (RuntimeException error) {
+      return false;
+    }
   }
 
   /** Logs each reason once a minute at most. */

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.millstream.v1.Assignment;
+import dev.millstream.v1.ErrorReason;
 import dev.millstream.v1.Joined;
 import dev.millstream.v1.OffsetCommit;
 import dev.millstream.v1.OffsetCommitResult;
@@ -19,13 +20,16 @@ import io.grpc.Status;
 import io.grpc.stub.StreamObserver;
 import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Predicate;
+import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
@@ -78,6 +82,12 @@ class ConsumerTest {
 
   private StreamObserver<SessionResponse> admitWithTwoRecords() throws InterruptedException {
     var session = admit(HOUR_MS);
+    assign(session);
+    pushTwoRecords(broker.subscriptions.take().answers());
+    return session;
+  }
+
+  private void assign(StreamObserver<SessionResponse> session) throws InterruptedException {
     var partition =
         TopicPartitions.newBuilder()
             .setTopic("orders")
@@ -88,8 +98,6 @@ class ConsumerTest {
             .setAssignment(Assignment.newBuilder().addPartitions(partition))
             .build());
     next(SessionRequest::hasHeartbeat);
-    pushTwoRecords(broker.subscriptions.take().answers());
-    return session;
   }
 
   private static void pushTwoRecords(StreamObserver<SubscribeResponse> stream) {
@@ -199,6 +207,109 @@ class ConsumerTest {
       assertEquals(1, last.getOffset());
       assertTrue(last.getRewind());
       closed.join();
+    }
+  }
+
+  @Test
+  void repeatsARejectedCommitOfTheLogEndOffsetBeforeItReads() throws InterruptedException {
+    var builder = member().set("auto.offset.reset", "latest").set("enable.auto.commit", false);
+    try (var _ = builder.build()) {
+      assign(admit(HOUR_MS));
+      var rejected = OffsetCommitResult.newBuilder().setError(ErrorReason.ERROR_REASON_UNSUPPORTED);
+      var result = SessionCommitResult.newBuilder().addResults(rejected);
+      next(SessionRequest::hasCommit)
+          .answers()
+          .onNext(SessionResponse.newBuilder().setCommitResult(result).build());
+      var repeat = next(SessionRequest::hasCommit);
+      assertTrue(broker.subscriptions.isEmpty());
+      long offset = store(repeat).getOffset();
+      assertEquals(offset, broker.subscriptions.take().request().getStart().getOffset());
+    }
+  }
+
+  @Test
+  void commitsNamedRecordsWithoutLoweringTheOffsetAndCountsTheRest() throws InterruptedException {
+    List<String> warnings = new ArrayList<>();
+    Logger logger = Logger.getLogger("dev.millstream");
+    try (var consumer = member().set("enable.auto.commit", false).build()) {
+      admitWithTwoRecords();
+      var first = consumer.poll(LONG).subList(0, 1);
+      var commit = inThread(() -> assertTrue(consumer.commit(first)));
+      assertEquals(1, storeCommit());
+      commit.join();
+      assertTrue(consumer.commit(first));
+      logger.setFilter(line -> warnings.add(line.getMessage()));
+    } finally {
+      logger.setFilter(null);
+    }
+    assertTrue(broker.session.stream().noneMatch(asked -> asked.request().hasCommit()));
+    assertEquals(1, warnings.size());
+    assertTrue(warnings.getFirst().contains("uncommitted records (1)"), warnings.getFirst());
+  }
+
+  @Test
+  void leavesOutRecordsFromBeforeARevocationOrASeek() throws InterruptedException {
+    try (var consumer = member().set("enable.auto.commit", false).build()) {
+      var session = admitWithTwoRecords();
+      var beforeRevocation = consumer.poll(LONG);
+      session.onNext(
+          SessionResponse.newBuilder().setAssignment(Assignment.getDefaultInstance()).build());
+      while (!consumer.assignment().isEmpty()) {
+        consumer.poll(Duration.ofMillis(10));
+      }
+      assertFalse(consumer.commit(beforeRevocation));
+      assign(session);
+      pushTwoRecords(broker.subscriptions.take().answers());
+      var beforeSeek = consumer.poll(LONG);
+      assertFalse(consumer.commit(beforeRevocation));
+      consumer.seek(ScriptedBroker.PARTITION, 0);
+      assertFalse(consumer.commit(beforeSeek));
+    }
+    assertTrue(broker.session.stream().noneMatch(asked -> asked.request().hasCommit()));
+  }
+
+  @Test
+  void rejectsNamedRecordsWhileCommitsAreAutomatic() throws InterruptedException {
+    try (var consumer = member().build()) {
+      admit(HOUR_MS);
+      var error = assertThrows(MillstreamException.class, () -> consumer.commit(List.of()));
+      assertTrue(error.getMessage().contains("enable.auto.commit=false"));
+    }
+  }
+
+  @Test
+  void readsNoPartitionUntilItsListenerHasSucceeded() throws InterruptedException {
+    var called = new AtomicBoolean();
+    var listener =
+        new RebalanceListener() {
+          @Override
+          public void beforeRevoked(Consumer consumer, Set<TopicPartition> partitions) {}
+
+          @Override
+          public void afterAssigned(Consumer consumer, Set<TopicPartition> partitions) {
+            if (!called.getAndSet(true)) {
+              throw new IllegalStateException("the database with the offsets is down");
+            }
+            consumer.seek(ScriptedBroker.PARTITION, 5);
+          }
+        };
+    try (var consumer = alone().rebalanceListener(listener).build()) {
+      pushTwoRecords(broker.subscriptions.take().answers());
+      assertThrows(IllegalStateException.class, () -> consumer.poll(LONG));
+      assertEquals(List.of(), consumer.poll(Duration.ZERO));
+      assertEquals(5, broker.subscriptions.take().request().getStart().getOffset());
+    }
+  }
+
+  @Test
+  void readsMorePartitionsThanAConnectionHasStreams() throws InterruptedException {
+    broker.changeTopic(ScriptedBroker.topic(ScriptedBroker.TOPIC_ID, 1_001));
+    try (var consumer = alone().build()) {
+      for (int left = 1_001; left > 1; left--) {
+        broker.subscriptions.take();
+      }
+      pushTwoRecords(broker.subscriptions.take().answers());
+      assertEquals(2, consumer.poll(LONG).size());
     }
   }
 

@@ -4,12 +4,17 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.protobuf.ByteString;
 import dev.millstream.v1.PublishRequest;
 import dev.millstream.v1.PublishResponse;
 import io.grpc.Status;
 import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.logging.Logger;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -94,6 +99,139 @@ class ProducerTest {
       Throwable cause = assertThrows(CompletionException.class, flushed::join).getCause();
       assertEquals(IllegalStateException.class, cause.getClass());
     }
+  }
+
+  @Test
+  void refusesToWaitForAnotherSendInACallback() throws InterruptedException {
+    try (var producer = builder().build()) {
+      var waited = producer.send(RECORD).thenRun(() -> producer.send(RECORD).join());
+      acknowledge();
+      acknowledge();
+      Throwable cause = assertThrows(CompletionException.class, waited::join).getCause();
+      assertEquals(IllegalStateException.class, cause.getClass());
+    }
+  }
+
+  @Test
+  void continuesAfterACallbackAndALogHandlerThrow() throws InterruptedException {
+    Logger logger = Logger.getLogger("dev.millstream");
+    logger.setFilter(
+        _ -> {
+          throw new IllegalStateException("the log is full");
+        });
+    try (var producer = builder().build()) {
+      producer
+          .send(RECORD)
+          .whenComplete(
+              (_, _) -> {
+                throw new AssertionError("a bug of the program");
+              });
+      broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
+      var next = producer.send(RECORD);
+      acknowledge();
+      assertEquals(0, next.join().partition());
+    } finally {
+      logger.setFilter(null);
+    }
+  }
+
+  @Test
+  void sendsWhatAReusedArrayAndRecordHeldAtTheTime() throws InterruptedException {
+    try (var producer = builder().set("linger.ms", 100_000).build()) {
+      byte[] bytes = {'a'};
+      var record = ProducerRecord.to("orders").key(bytes).value(bytes).header("h", bytes);
+      producer.send(record);
+      bytes[0] = 'b';
+      producer.send(record.value(bytes));
+      Thread.startVirtualThread(producer::flush);
+      PublishRequest request = acknowledge();
+      assertEquals(List.of("a", "b"), values(request));
+      assertEquals("a", request.getRecords(1).getKey().toStringUtf8());
+      assertEquals("a", request.getRecords(1).getHeaders(0).getValue().toStringUtf8());
+    }
+  }
+
+  private static List<String> values(PublishRequest request) {
+    return request.getRecordsList().stream().map(one -> one.getValue().toStringUtf8()).toList();
+  }
+
+  /** Sends one batch with a producer that lingers. */
+  private static List<CompletableFuture<Receipt>> sendBatch(Producer producer, String... values) {
+    var record = ProducerRecord.to("orders");
+    var futures = Stream.of(values).map(one -> producer.send(record.value(one))).toList();
+    futures.forEach(future -> future.exceptionally(_ -> null));
+    Thread.startVirtualThread(producer::flush);
+    return futures;
+  }
+
+  @Test
+  void isolatesLargeRecordsWithoutGapsInTheSequence() throws InterruptedException {
+    try (var producer = builder().set("linger.ms", 100_000).build()) {
+      var futures = sendBatch(producer, "large", "1", "2", "large", "large", "3", "4");
+      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
+      List<String> stored = new ArrayList<>();
+      while (!stored.contains("4")) {
+        var asked = broker.publishes.take();
+        assertEquals(stored.size(), asked.request().getBaseSequence());
+        if (values(asked.request()).contains("large")) {
+          asked.refuse("RECORD_TOO_LARGE", "NEVER");
+        } else {
+          stored.addAll(values(asked.request()));
+          ScriptedBroker.answer(asked.answers(), PublishResponse.getDefaultInstance());
+        }
+      }
+      producer.flush();
+      assertEquals(List.of("1", "2", "3", "4"), stored);
+      assertEquals(
+          List.of(true, false, false, true, true, false, false),
+          futures.stream().map(CompletableFuture::isCompletedExceptionally).toList());
+    }
+  }
+
+  @Test
+  void doesNotRepeatABatchThatWasStoredBeforeTheLimitWasLowered() throws InterruptedException {
+    try (var producer = builder().set("linger.ms", 100_000).build()) {
+      var futures = sendBatch(producer, "large", "1", "2");
+      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
+      broker.publishes.take().refuse("RECORD_TOO_LARGE", "NEVER");
+      broker.publishes.take().refuse("RECORD_TOO_LARGE", "NEVER");
+      var part = broker.publishes.take();
+      assertEquals(0, part.request().getProducerEpoch());
+      part.refuse("DUPLICATE_SEQUENCE", "NEVER");
+      futures.forEach(future -> assertTrue(failure(future).indeterminate()));
+      sendBatch(producer, "next");
+      assertEquals(1, acknowledge().getProducerEpoch());
+    }
+  }
+
+  @Test
+  void failsAPendingKeyThatBelongsElsewhereInARecreatedTopic() {
+    try (var producer = builder().set("linger.ms", 100_000).build()) {
+      var pending = producer.send(ProducerRecord.to("orders").key("customer"));
+      broker.changeTopic(ScriptedBroker.topic(ByteString.copyFromUtf8("another id"), 5));
+      assertEquals("UNKNOWN_TOPIC", failure(pending).reason());
+      assertTrue(broker.publishes.isEmpty());
+    }
+  }
+
+  @Test
+  void failsPendingAndLaterCallsWithTheErrorThatStoppedItsThread() throws InterruptedException {
+    var crash = new OutOfMemoryError("in a log handler");
+    Logger logger = Logger.getLogger("dev.millstream");
+    logger.setFilter(
+        _ -> {
+          logger.setFilter(null);
+          throw crash;
+        });
+    var producer = builder().build();
+    var pending = producer.send(RECORD);
+    // The second failure is logged.
+    broker.publishes.take().refuse("NOT_ENOUGH_REPLICAS", "LATER");
+    broker.publishes.take().refuse("NOT_ENOUGH_REPLICAS", "LATER");
+    assertEquals(crash, failure(pending).getCause());
+    assertEquals(crash, failure(producer.send(RECORD)).getCause());
+    assertEquals(crash, assertThrows(MillstreamException.class, producer::flush).getCause());
+    assertEquals(crash, assertThrows(MillstreamException.class, producer::close).getCause());
   }
 
   @Test

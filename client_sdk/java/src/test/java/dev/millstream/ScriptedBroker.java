@@ -35,11 +35,14 @@ import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.StreamObserver;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.util.ArrayDeque;
+import java.util.Collections;
 import java.util.Map;
+import java.util.Queue;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
-/** A broker with one partition, whose publishes, subscriptions and sessions the test answers. */
+/** A broker with one topic, whose publishes, subscriptions and sessions the test answers. */
 final class ScriptedBroker implements AutoCloseable {
   static final TopicPartition PARTITION = new TopicPartition("orders", 0);
   static final ByteString TOPIC_ID = ByteString.copyFromUtf8("0123456789abcdef");
@@ -51,7 +54,9 @@ final class ScriptedBroker implements AutoCloseable {
   final BlockingQueue<Asked<SessionRequest, SessionResponse>> session = new LinkedBlockingQueue<>();
   // Look-ups by id fail, though the watch has not said why.
   volatile boolean topicReplaced;
+  private final Queue<StreamObserver<WatchClusterResponse>> watches = new ArrayDeque<>();
   private final Server server;
+  private Topic topic = topic(TOPIC_ID, 1).build();
 
   record Asked<Q, A>(Q request, StreamObserver<A> answers) {
     void refuse(String reason, String advice) {
@@ -80,9 +85,14 @@ final class ScriptedBroker implements AutoCloseable {
   }
 
   ScriptedBroker() throws IOException {
+    this("127.0.0.1", 0);
+  }
+
+  ScriptedBroker(String host, int port) throws IOException {
     var services = new Services();
     server =
-        NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
+        NettyServerBuilder.forAddress(new InetSocketAddress(host, port))
+            .maxConcurrentCallsPerConnection(1_000)
             .addService(MetadataServiceGrpc.bindService(services))
             .addService(BrokerServiceGrpc.bindService(services))
             .addService(GroupCoordinatorServiceGrpc.bindService(services))
@@ -95,8 +105,24 @@ final class ScriptedBroker implements AutoCloseable {
     answers.onCompleted();
   }
 
+  static Topic.Builder topic(ByteString id, int partitions) {
+    return Topic.newBuilder()
+        .setName(PARTITION.topic())
+        .setTopicId(id)
+        .addAllPartitions(Collections.nCopies(partitions, Partition.getDefaultInstance()));
+  }
+
+  synchronized void changeTopic(Topic.Builder changed) {
+    topic = changed.build();
+    watches.forEach(one -> one.onNext(WatchClusterResponse.newBuilder().addTopics(topic).build()));
+  }
+
+  int port() {
+    return server.getPort();
+  }
+
   String address() {
-    return "127.0.0.1:" + server.getPort();
+    return "127.0.0.1:" + port();
   }
 
   @Override
@@ -111,12 +137,11 @@ final class ScriptedBroker implements AutoCloseable {
     @Override
     public void watchCluster(
         WatchClusterRequest request, StreamObserver<WatchClusterResponse> answers) {
-      var topic =
-          Topic.newBuilder()
-              .setName(PARTITION.topic())
-              .setTopicId(TOPIC_ID)
-              .addPartitions(Partition.getDefaultInstance());
-      answers.onNext(WatchClusterResponse.newBuilder().setComplete(true).addTopics(topic).build());
+      synchronized (ScriptedBroker.this) {
+        watches.add(answers);
+        var all = WatchClusterResponse.newBuilder().setComplete(true).addTopics(topic);
+        answers.onNext(all.build());
+      }
     }
 
     @Override

@@ -10,7 +10,6 @@ import dev.millstream.ClientBuilder;
 import dev.millstream.Consumer;
 import dev.millstream.MillstreamException;
 import dev.millstream.Producer;
-import dev.millstream.Receipt;
 import dev.millstream.Token;
 import dev.millstream.TopicPartition;
 import java.io.BufferedReader;
@@ -23,19 +22,26 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.logging.Logger;
 
 /** Lets the scenarios of all SDKs use this one. The protocol is in tests/sdks/driver.py. */
 public final class Driver {
-  private final List<CompletableFuture<Receipt>> receipts = new ArrayList<>();
+  // The JDK keeps only weak references to its loggers.
+  private final Logger logger = Logger.getLogger("dev.millstream");
+  private final Queue<String> warnings = new ConcurrentLinkedQueue<>();
+  private final List<CompletableFuture<JsonObject>> results = new ArrayList<>();
   private Producer producer;
   private Consumer consumer;
   // The thread of the last begin_read, and its response.
   private Thread reader;
   private CompletableFuture<JsonObject> readResult;
 
-  private Driver() {}
+  private Driver() {
+    logger.setFilter(line -> warnings.add(line.getMessage()));
+  }
 
   /** Answers each line of stdin with one on stdout. */
   public static void main(String[] arguments) throws IOException {
@@ -55,11 +61,7 @@ public final class Driver {
     var answer = new JsonObject();
     switch (command.get("op").getAsString()) {
       case "producer" -> producer = configure(Producer.builder(), command).build();
-      case "send" -> {
-        for (JsonElement record : command.getAsJsonArray("records")) {
-          receipts.add(producer.send(Json.producerRecord(record.getAsJsonObject())));
-        }
-      }
+      case "send" -> send(command);
       case "flush" -> answer.add("results", flush());
       case "consumer" -> {
         List<String> topics = new ArrayList<>();
@@ -87,6 +89,14 @@ public final class Driver {
                   command.get("topic").getAsString(), command.get("partition").getAsInt()),
               command.get("offset").getAsLong());
       case "commit" -> consumer.commit();
+      case "cancelled_poll" -> pollInterrupted();
+      case "log" -> {
+        var lines = new JsonArray();
+        while (!warnings.isEmpty()) {
+          lines.add(warnings.remove());
+        }
+        answer.add("lines", lines);
+      }
       case "close" -> close();
       default -> throw new IllegalArgumentException("unknown command: " + command);
     }
@@ -110,6 +120,19 @@ public final class Driver {
     answer.add("records", records);
     answer.add("assignment", assignment);
     return answer;
+  }
+
+  private void pollInterrupted() {
+    Thread.currentThread().interrupt();
+    try {
+      consumer.poll(Duration.ZERO);
+    } catch (MillstreamException error) {
+      if (!error.reason().equals("INTERRUPTED")) {
+        throw error;
+      }
+    } finally {
+      Thread.interrupted();
+    }
   }
 
   private void startReader(Runnable work) {
@@ -136,26 +159,36 @@ public final class Driver {
     return answer;
   }
 
-  private JsonArray flush() {
-    producer.flush();
-    var results = new JsonArray();
-    for (CompletableFuture<Receipt> receipt : receipts) {
-      try {
-        results.add(Json.of(receipt.getNow(null)));
-      } catch (CompletionException failure) {
-        results.add(Json.of((MillstreamException) failure.getCause()));
+  private void send(JsonObject command) {
+    boolean unchecked = command.has("unchecked") && command.get("unchecked").getAsBoolean();
+    for (JsonElement record : command.getAsJsonArray("records")) {
+      var future = producer.send(Json.producerRecord(record.getAsJsonObject()));
+      if (!unchecked) {
+        results.add(
+            future.handle(
+                (receipt, error) ->
+                    error == null ? Json.of(receipt) : Json.of((MillstreamException) error)));
       }
     }
-    receipts.clear();
-    return results;
+  }
+
+  private JsonArray flush() {
+    try {
+      producer.flush();
+      var all = new JsonArray();
+      results.forEach(result -> all.add(result.resultNow()));
+      return all;
+    } finally {
+      results.clear();
+    }
   }
 
   private void close() {
-    if (producer != null) {
-      producer.close();
-    }
-    if (consumer != null) {
-      consumer.close();
+    results.clear();
+    try (var _ = consumer;
+        var _ = producer) {
+      consumer = null;
+      producer = null;
     }
   }
 }
