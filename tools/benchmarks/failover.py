@@ -59,7 +59,8 @@ class Member(threading.Thread):
     def run(self) -> None:
         """Commit until told to stop."""
         place = {TopicPartition(_TOPIC, 0): 0}
-        with Consumer(_TOPIC, bootstrap_servers=self._servers, group_id=self._group) as consumer:
+        settings = {"group_id": self._group, "enable_auto_commit": False}
+        with Consumer(_TOPIC, bootstrap_servers=self._servers, **settings) as consumer:
             while not self.stopping.is_set():
                 consumer.getmany(timeout_ms=20)
                 try:

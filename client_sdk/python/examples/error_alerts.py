@@ -38,7 +38,6 @@ def main() -> None:
             bootstrap_servers=SERVERS,
             group_id="error-alerts",
             group_instance_id=INSTANCE,
-            auto_offset_reset="earliest",
             enable_auto_commit=False,
         ) as consumer,
     ):

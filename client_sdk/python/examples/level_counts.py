@@ -67,7 +67,6 @@ def main() -> None:
         Consumer(
             bootstrap_servers=SERVERS,
             group_id="level-counts",
-            auto_offset_reset="earliest",
             enable_auto_commit=False,
         ) as consumer,
     ):

@@ -25,7 +25,6 @@ with Consumer(
     "orders",
     bootstrap_servers=SERVERS,
     group_id="shipping",
-    auto_offset_reset="earliest",
     value_deserializer=json.loads,
 ) as consumer:
     consumer.process(ship, max_attempts=3, retry_delay="100ms", dead_letters=True)

@@ -146,7 +146,10 @@ class Observed:
                         has_joined.set()
 
         python = Consumer(
-            bootstrap_servers=self.bootstrap, group_id=_GROUPS[0], session_timeout_ms=_SESSION_MS
+            bootstrap_servers=self.bootstrap,
+            group_id=_GROUPS[0],
+            auto_offset_reset="latest",
+            session_timeout_ms=_SESSION_MS,
         )
         kafka = confluent_kafka.Consumer(
             {
