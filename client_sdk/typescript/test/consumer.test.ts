@@ -169,6 +169,17 @@ test("notices a topic that is made again just as its stream begins", async (t) =
   assert.equal(await polled(fake.consumer({ autoOffsetReset: "latest" })), "vwxyz");
 });
 
+test("reads more partitions than a connection has streams, and looks them up together", async (t) => {
+  const fake = await FakeBroker.start(t);
+  fake.partitions = 1_100;
+  fake.values = ["a"];
+  const partitions = new Set<number>();
+  for await (const { partition } of fake.consumer()) {
+    if (partitions.add(partition).size === fake.partitions) break;
+  }
+  assert.deepEqual(fake.offsetQueries.slice(0, 2).sort(), [100, 1_000]);
+});
+
 test("tells of a reset of its position", async (t) => {
   const fake = await FakeBroker.start(t);
   const consumer = fake.consumer();

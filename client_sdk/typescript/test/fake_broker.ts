@@ -10,7 +10,11 @@ import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { Consumer, type ConsumerOptions, Producer, type ProducerOptions } from "@millstream/client";
-import { BrokerService, type PublishRequest } from "@millstream/client/v1/broker_service_pb";
+import {
+  BrokerService,
+  type PublishRequest,
+  type SubscribeRequest,
+} from "@millstream/client/v1/broker_service_pb";
 import { ErrorReason, RetryAdvice } from "@millstream/client/v1/errors_pb";
 import {
   GroupCoordinatorService,
@@ -62,12 +66,17 @@ export class FakeBroker {
   onWatch: () => void = () => {};
   /** What it throws ends the session. */
   onSession: (request: SessionRequest["kind"]) => void = () => {};
+  /** The number of queries in each ListOffsets request. */
+  readonly offsetQueries: number[] = [];
   readonly published: PublishRequest[] = [];
   /** What members said, in short. */
   readonly events: string[] = [];
   readonly warnings: string[] = [];
   readonly #clients: (Producer | Consumer)[] = [];
-  readonly #server = createServer(connectNodeAdapter({ routes: (router) => this.#route(router) }));
+  readonly #server = createServer(
+    { settings: { maxConcurrentStreams: 1_000 } },
+    connectNodeAdapter({ routes: (router) => this.#route(router) }),
+  );
   #session: PassThrough | undefined;
   #producerId = 0n;
 
@@ -146,17 +155,20 @@ export class FakeBroker {
         await this.onPublish(request);
         return { records: request.records.map(() => ({ offset: 2n ** 60n })) };
       },
-      listOffsets: ({ queries }) => ({
-        answers: queries.map(({ topicId, position }) =>
-          Buffer.compare(topicId, this.topicId)
-            ? { error: ErrorReason.UNKNOWN_TOPIC, retry: RetryAdvice.AFTER_REFRESH }
-            : {
-                offset:
-                  position?.kind.case === "latest" ? BigInt(this.values.length) : this.logStart,
-              },
-        ),
-      }),
-      subscribe: ({ start }, { signal }) => this.#subscribe(start?.kind.value as bigint, signal),
+      listOffsets: ({ queries }) => {
+        this.offsetQueries.push(queries.length);
+        return {
+          answers: queries.map(({ topicId, position }) =>
+            Buffer.compare(topicId, this.topicId)
+              ? { error: ErrorReason.UNKNOWN_TOPIC, retry: RetryAdvice.AFTER_REFRESH }
+              : {
+                  offset:
+                    position?.kind.case === "latest" ? BigInt(this.values.length) : this.logStart,
+                },
+          ),
+        };
+      },
+      subscribe: (request, { signal }) => this.#subscribe(request, signal),
     });
     router.service(GroupCoordinatorService, {
       fetchOffsets: () => ({
@@ -177,10 +189,15 @@ export class FakeBroker {
     yield { complete: true, history: Uint8Array.of(this.history), diverged: seen !== this.history };
   }
 
-  async *#subscribe(start: bigint, signal: AbortSignal) {
+  async *#subscribe(request: SubscribeRequest, signal: AbortSignal) {
+    const [partition] = request.partitions;
+    const start = request.start?.kind.value as bigint;
     this.onSubscribe(start);
+    if (Buffer.compare(request.topicId, this.topicId))
+      throw refusal("UNKNOWN_TOPIC", "AFTER_REFRESH");
     if (start > this.values.length || start < this.logStart) throw refusal("OFFSET_OUT_OF_RANGE");
     const all = this.values.map((value, index) => ({
+      partition,
       offset: BigInt(index),
       valueForm: { case: "valueText", value } as const,
     }));

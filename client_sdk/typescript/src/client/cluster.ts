@@ -4,6 +4,7 @@ import type { Topic } from "../gen/millstream/v1/metadata_service_pb.js";
 import { ANY_BROKER, Brokers } from "./brokers.js";
 import { MillstreamError } from "./error.js";
 import { History, RESTORED } from "./history.js";
+import { LogOffsets } from "./log_offsets.js";
 import type { ClientSettings } from "./options.js";
 import { abortable } from "./waiting.js";
 import { Warnings } from "./warnings.js";
@@ -15,6 +16,7 @@ export class Cluster {
   readonly brokers: Brokers;
   readonly warnings: Warnings;
   readonly history: History;
+  readonly offsets: LogOffsets = new LogOffsets(this);
   readonly #closing = new AbortController();
   /** Aborted when the client has ended. */
   readonly closed: AbortSignal = this.#closing.signal;

@@ -4,7 +4,7 @@ import type { Cluster } from "../client/cluster.js";
 import { MillstreamError } from "../client/error.js";
 import { Condition } from "../client/waiting.js";
 import { Denials } from "./denials.js";
-import type { Position } from "./offsets.js";
+import { GroupOffsets, type Position } from "./offsets.js";
 import type { ConsumerSettings } from "./options.js";
 import { type Origin, Reader, type ReaderOwner, type Visit } from "./reader.js";
 import {
@@ -21,6 +21,7 @@ export class Assignment implements ReaderOwner {
   readonly doubted = new Condition();
   readonly denials = new Denials(this.changed);
   readonly visits = new Map<string, Visit>();
+  readonly groupOffsets: GroupOffsets | undefined;
   readonly origins: WeakMap<ConsumerRecord, Origin> | undefined;
   /** Owned, but the application has not been told. */
   readonly fresh = new Set<Reader>();
@@ -45,6 +46,7 @@ export class Assignment implements ReaderOwner {
     readonly cluster: Cluster,
     readonly commitStarts: () => Promise<void> | undefined,
   ) {
+    this.groupOffsets = settings.groupId ? new GroupOffsets(cluster, settings.groupId) : undefined;
     this.origins = settings.groupId && !settings.enableAutoCommit ? new WeakMap() : undefined;
   }
 

@@ -7,7 +7,7 @@ import { isTransient, retry } from "../client/retry.js";
 import { Condition, pause, throwIfAborted } from "../client/waiting.js";
 import type { SubscribedGap, SubscribedRecord } from "../gen/millstream/v1/broker_service_pb.js";
 import { DENIAL_PAUSE_MS, type Denials, isDenial } from "./denials.js";
-import { fetchCommitted, listOffset, type Position } from "./offsets.js";
+import type { GroupOffsets, Position } from "./offsets.js";
 import type { ConsumerSettings } from "./options.js";
 import { ConsumerRecord, nameOf, type PartitionId, type SeekTarget, sameTopic } from "./record.js";
 import { RecordBuffer } from "./record_buffer.js";
@@ -35,6 +35,8 @@ export interface Origin {
 export interface ReaderOwner {
   readonly settings: ConsumerSettings;
   readonly cluster: Cluster;
+  /** Undefined without a group. */
+  readonly groupOffsets: GroupOffsets | undefined;
   /** Notified of records, positions and failures. */
   readonly changed: Condition;
   /** How many bytes each partition may read ahead. */
@@ -261,14 +263,14 @@ export class Reader {
       await changed.until(() => !this.#buffer.bytes && this.processed === this.delivered, signal);
       const policy = settings.autoOffsetReset;
       // By id: the failure may be that of another topic with this name.
-      const start = await listOffset(cluster, this.id, "earliest", signal);
+      const start = await cluster.offsets.find(this.id, "earliest", signal);
       if (error.reason !== "OFFSET_OUT_OF_RANGE" || policy === "none") throw error;
       const position = this.delivered?.offset ?? offset;
       const deleted = position < start;
       const reset =
         deleted || policy === "earliest"
           ? start
-          : await listOffset(cluster, this.id, "latest", signal);
+          : await cluster.offsets.find(this.id, "latest", signal);
       throwIfAborted(signal);
       cluster.warnings.tell(
         deleted
@@ -283,7 +285,7 @@ export class Reader {
 
   /** The offset to subscribe at, once the leader is seen to know this topic id. */
   async #locate(signal: AbortSignal): Promise<bigint> {
-    const { cluster, settings } = this.owner;
+    const { cluster, groupOffsets } = this.owner;
     // A broker can serve records without the quorum, so reading does not depend on this check.
     const checkHistory = () =>
       cluster.history.check(signal).then(
@@ -292,8 +294,8 @@ export class Reader {
       );
     const checked = await checkHistory();
     if (!cluster.known(this.id.topic)) await cluster.lookUp(this.id.topic, signal);
-    if (settings.groupId && (this.#needsCommitted || this.mustCommitStart)) {
-      const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
+    if (groupOffsets && (this.#needsCommitted || this.mustCommitStart)) {
+      const committed = await groupOffsets.fetch(this.id, signal);
       throwIfAborted(signal);
       this.committed = committed?.offset;
       if (committed && (this.#next === undefined || this.mustCommitStart))
@@ -301,18 +303,18 @@ export class Reader {
       this.#needsCommitted = false;
     }
     // Fails if the topic id is gone, which is a reason to wait for its successor, not to give up.
-    const earliest = await listOffset(cluster, this.id, "earliest", signal);
+    const earliest = await cluster.offsets.find(this.id, "earliest", signal);
     // The check may have failed only because the restored cluster was still starting.
     if (!checked) await checkHistory();
     throwIfAborted(signal);
     const isFirstStart = this.#next === undefined;
     const target = this.#next ?? this.#startWithoutOffset();
     const found =
-      target === "latest" ? await listOffset(cluster, this.id, target, signal) : earliest;
+      target === "latest" ? await cluster.offsets.find(this.id, target, signal) : earliest;
     throwIfAborted(signal);
     const offset = typeof target === "bigint" ? target : found;
     if (offset !== this.#next) this.#moveTo(offset);
-    if (settings.groupId && isFirstStart && target === "latest") this.mustCommitStart = true;
+    if (groupOffsets && isFirstStart && target === "latest") this.mustCommitStart = true;
     await this.#commitStart(signal);
     return offset;
   }
@@ -348,7 +350,6 @@ export class Reader {
     };
     this.#leader = cluster.leader(topic, partition);
     return cluster.brokers.stream(this.#leader, signal, async ({ broker }, options) => {
-      let confirmed = false;
       const hasRoom = () => this.#buffer.bytes < this.owner.shareBytes;
       await this.#taken.until(hasRoom, signal);
       for await (const { records, gap } of broker.subscribe(request, options)) {
@@ -356,11 +357,6 @@ export class Reader {
         if (gap) this.#skip(gap);
         const last = records.at(-1);
         if (!last) continue;
-        // Older brokers ignore the id, and read the topic that had the name when the stream began.
-        // That is ours if our id existed both before and after.
-        if (!confirmed) await listOffset(cluster, this.id, "earliest", signal);
-        confirmed = true;
-        throwIfAborted(signal);
         this.#buffer.add(records);
         this.#next = last.offset + 1n;
         this.#lastEpoch = last.leaderEpoch;

@@ -4,7 +4,6 @@ import type { Cluster } from "../client/cluster.js";
 import { asError, MillstreamError, RejectedRecords, withFate } from "../client/error.js";
 import { RESTORED } from "../client/history.js";
 import { isTransient, retry } from "../client/retry.js";
-import { resultError } from "../client/status.js";
 import { Acks, type PublishedRecord } from "../gen/millstream/v1/broker_service_pb.js";
 import type { Delivery } from "./delivery.js";
 import type { Identities, Identity } from "./identity.js";
@@ -117,15 +116,9 @@ export class Publisher {
    */
   async #checkTopicId(signal: AbortSignal): Promise<void> {
     const { cluster, topic, partition } = this;
-    const position = { kind: { case: "earliest", value: true } } as const;
-    const queries = [{ topic, topicId: this.placement.topicId, partition, position }];
     try {
-      const { answers } = await cluster.brokers.request(
-        cluster.leader(topic, partition),
-        signal,
-        ({ broker }, options) => broker.listOffsets({ queries }, options),
-      );
-      if (answers[0]?.error) throw resultError(answers[0]);
+      const { topicId } = this.placement;
+      await cluster.offsets.find({ topic, topicId, partition }, "earliest", signal);
     } catch (caught) {
       // Publish reports a permanent failure, such as a denial, in its own words.
       if (isTransient(asError(caught))) throw caught;
