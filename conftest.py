@@ -4,6 +4,7 @@ import gc
 import logging
 import os
 import signal
+import uuid
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -66,6 +67,18 @@ def _forked_nodes():
         patch.setattr(process, "spawn", fork_or_spawn)
         yield
     launcher.close()
+
+
+def _isolate_state_folder(tmp_path_factory):
+    """Keep log handlers, ``ship`` and ``login`` away from the real home and from other tests."""
+    with pytest.MonkeyPatch.context() as patch:
+        folder = tmp_path_factory.getbasetemp() / f"state-{uuid.uuid4().hex}"
+        patch.setenv("XDG_STATE_HOME", str(folder))
+        yield
+
+
+_state_of_test = pytest.fixture(_isolate_state_folder, autouse=True)
+_state_of_module = pytest.fixture(_isolate_state_folder, autouse=True, scope="module")
 
 
 def _restore_loggers():

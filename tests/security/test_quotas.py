@@ -154,7 +154,7 @@ def test_a_throttled_handler_names_the_quota(secured, limit, monkeypatch, caplog
     limit(producer_byte_rate=1)
     assert publish(secured.client(token), "chatty") is None
     options = {"bootstrap_servers": secured.addresses, "token": token, "memory_bytes": 4096}
-    with closing(MillstreamHandler("chatty", **options)) as handler:
+    with closing(MillstreamHandler("chatty", spool=False, **options)) as handler:
         handler.handle(logging.makeLogRecord({"msg": "line"}))
         wait_until(
             lambda: "because User:chatty has exceeded the quota producer_byte" in caplog.text

@@ -8,9 +8,9 @@
     logging.basicConfig(level=logging.INFO, handlers=[MillstreamHandler("logs")])
 
 A log call never waits for the cluster. The handler formats the record and adds the line to a
-queue, which is in memory or, with ``spool``, on the disk. The shipper's thread takes lines from
-the queue and delivers them. To use structlog, let it log to the standard library. To use loguru,
-pass the handler to ``logger.add``.
+queue, which is in memory or, with ``spool`` or during an outage, on the disk. The shipper's thread
+takes lines from the queue and delivers them. To use structlog, let it log to the standard library.
+To use loguru, pass the handler to ``logger.add``.
 """
 
 from importlib import import_module

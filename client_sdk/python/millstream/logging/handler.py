@@ -5,7 +5,7 @@ import os
 import socket
 import sys
 from pathlib import Path
-from typing import Any, Unpack
+from typing import Any, Literal, Unpack
 
 from millstream._client.clock import Real
 from millstream._client.config import ProducerConfig
@@ -15,6 +15,7 @@ from millstream._client.options import ProducerOptions
 from millstream._errors import InvalidConfigError
 from millstream._loggers import make_library_loggers_lock_free
 from millstream._units import BYTES, SECONDS
+from millstream.logging.default_spool import NoDefaultSpoolError, default_spool
 from millstream.logging.delivery import import_codecs
 from millstream.logging.destination import Destination
 from millstream.logging.fields.trace_ids import remember_spans_of_django
@@ -46,11 +47,17 @@ class MillstreamHandler(logging.Handler):
     ``uncaught_exceptions``, the handler also sends exceptions that stop the program or a thread.
 
     ``key`` chooses the partition, and lines with the same key stay in order. The default is the
-    host name. ``memory_bytes`` limits the lines in memory. Lines that do not fit are counted, and
-    the topic receives the count. ``spool`` is a directory that keeps up to ``spool_bytes`` of lines
-    until a broker acknowledges them, even if the process is killed. ``flush_timeout`` limits how
-    many seconds ``flush``, ``close`` and the exit of the process wait. The other keywords are
-    settings of ``ProducerConfig``. Times and sizes may have a unit, as in ``"10s"`` and ``"5GB"``.
+    host name. ``memory_bytes`` limits the lines in memory, and ``spool_bytes`` those on the disk.
+    Lines that fit into neither are counted, and the topic receives the count.
+
+    By default, only lines that cannot be delivered go to a spool in the user's state folder, of up
+    to 128 MiB. The next process with the same cluster, topic and credentials sends them.
+    ``spool=False`` turns this off. If ``spool`` is a directory, it keeps every line, up to 1 GiB,
+    until a broker acknowledges it, even if the process is killed.
+
+    ``flush_timeout`` limits how many seconds ``flush``, ``close`` and the exit of the process wait.
+    The other keywords are settings of ``ProducerConfig``. Times and sizes may have a unit, as in
+    ``"10s"`` and ``"5GB"``.
     """
 
     def __init__(
@@ -62,8 +69,8 @@ class MillstreamHandler(logging.Handler):
         uncaught_exceptions: bool = False,
         key: str | None = None,
         memory_bytes: int | str = 16 * 1024 * 1024,
-        spool: str | os.PathLike[str] | None = None,
-        spool_bytes: int | str = 1024 * 1024 * 1024,
+        spool: str | os.PathLike[str] | Literal[False] | None = None,
+        spool_bytes: int | str | None = None,
         flush_timeout: float | str = 5.0,
         **options: Unpack[ProducerOptions],
     ) -> None:
@@ -71,6 +78,16 @@ class MillstreamHandler(logging.Handler):
         if producer.transactional_id:
             raise InvalidConfigError("a log handler cannot have a transactional.id")
         import_codecs(producer.compression_type)
+        directory, problem = None, ""
+        if spool is None:
+            try:
+                directory = default_spool(topic, producer)
+            except NoDefaultSpoolError as error:
+                problem = f"there is no default spool, because {error}"
+        elif spool is not False:
+            directory = Path(spool).absolute()  # a daemon changes directory
+        if spool_bytes is None:
+            spool_bytes = "128MiB" if spool is None else "1GiB"
         self._config = ShipperConfig(
             destination=Destination(topic, producer.bootstrap_servers),
             key=(socket.gethostname() if key is None else key).encode(),
@@ -78,11 +95,13 @@ class MillstreamHandler(logging.Handler):
             producer_options=options,
             linger_s=producer.linger_ms / 1000,
             memory_bytes=int(in_unit("memory_bytes", memory_bytes, BYTES)),
-            spool=None if spool is None else Path(spool).absolute(),  # a daemon changes directory
+            spool=directory,
             spool_bytes=int(in_unit("spool_bytes", spool_bytes, BYTES)),
+            spool_is_fallback=spool is None,
+            spool_problem=problem,
         )
         self._line_bytes_max = producer.max_request_size - len(self._config.key)
-        if spool is None:
+        if spool is None or spool is False:
             self._line_bytes_max = min(self._line_bytes_max, self._config.memory_bytes // 2)
         self._flush_timeout = in_unit("flush_timeout", flush_timeout, SECONDS, whole=False)
         self._timed_out_at_s = float("-inf")
@@ -135,7 +154,8 @@ class MillstreamHandler(logging.Handler):
     def flush(self) -> None:
         """Wait until the lines so far are delivered, for at most ``flush_timeout`` seconds.
 
-        While the cluster is unavailable, it is sufficient that they are in the spool.
+        While the cluster is unavailable, it is sufficient that they are in an explicit spool.
+        After the timeout, they are in the default spool.
         """
         shipper = self._shippers.get(os.getpid())
         if shipper is None or self._is_too_late():
@@ -146,8 +166,8 @@ class MillstreamHandler(logging.Handler):
     def close(self) -> None:
         """Deliver the lines for at most ``flush_timeout`` seconds, then stop the threads.
 
-        ``dictConfig`` closes handlers that stay in use. Therefore lines that are only in memory are
-        retried until the process exits, and a later record starts the threads again.
+        ``dictConfig`` closes handlers that stay in use. Therefore lines that are not in an explicit
+        spool are retried until the process exits, and a later record starts the threads again.
         """
         self._close_shipper()
         process_exit.watch_frameworks()  # uvicorn calls dictConfig before it starts
@@ -205,15 +225,17 @@ class MillstreamHandler(logging.Handler):
         deadline_s = Real.monotonic() + timeout_s
         if not shipper.flush(timeout_s):
             self._timed_out_at_s = Real.monotonic()
-            if shipper.in_memory and not process_exit.has_begun:
-                write_to_stderr(
-                    f"log lines that were not delivered: {shipper.in_memory};"
-                    f" retrying {self._config.destination} until the process exits"
-                )
+            if not process_exit.has_begun and (shipper.in_memory or self._config.spool_is_fallback):
+                if shipper.in_memory:
+                    write_to_stderr(
+                        f"log lines that were not delivered: {shipper.in_memory};"
+                        f" retrying {self._config.destination} until the process exits"
+                    )
                 shipper.stop_when_idle()
                 return
         shipper.stop(max(0.0, deadline_s - Real.monotonic()))
         if process_exit.has_begun and shipper.has_undelivered_lines:
+            self._late_lines.measure_spool()
             self._failed_at_exit = True
         self._remove_shipper(shipper)
         process_exit.forget(self)

@@ -11,17 +11,25 @@ _LOCK_WAIT_S = 0.05
 
 
 class LateLines:
-    """Writes lines to the spool for the next process, or else to stderr. Starts no thread."""
+    """Writes lines to the spool for the next process, or else to stderr. Starts no thread.
+
+    A fallback spool may vanish with its container, so its lines go to stderr as well.
+    """
 
     def __init__(self, spool: Spool | None) -> None:
         self._spool = spool
         self._lock = threading.Lock()
 
+    def measure_spool(self) -> None:
+        """Count the lines that are in the spool already towards its limit."""
+        if self._spool is not None:
+            self._spool.scan()
+
     def put(self, line: Line) -> None:
         """Keep a line. Any thread may call this."""
         if self._spool is not None and self._lock.acquire(timeout=_LOCK_WAIT_S):
             try:
-                if self._spool.append(line):
+                if self._spool.append(line) and not self._spool.is_fallback:
                     return
             finally:
                 self._lock.release()

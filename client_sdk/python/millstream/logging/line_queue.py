@@ -1,17 +1,20 @@
 """The log lines that no broker has acknowledged yet, in order.
 
-Lines are in the spool if there is one. They are in memory if there is none, if it is full, or if
-its disk fails. A line waits in memory only behind the spooled lines, which preserves the order.
+With an explicit spool, lines are in memory only if the spool is full or its disk fails. With a
+fallback spool, they are in memory until the memory is full or ``spill`` is called. In both cases,
+the oldest lines move to the spool first, which preserves the order.
 """
 
 import threading
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from itertools import islice
 
 from millstream.logging.line import Line
 from millstream.logging.spool import Spool
 
+_SPILL_LINES = 1000
 _TAKE_BYTES = 4 * 1024 * 1024
 # A signal handler can interrupt a log call that holds the lock, and then wait for the shipper.
 _LOCK_WAIT_S = 0.2
@@ -25,17 +28,22 @@ class LineQueue:
     def __init__(self, memory_bytes: int, spool: Spool | None) -> None:
         self._memory_bytes = memory_bytes
         self._spool = spool
+        self._spools_every_line = spool is not None and not spool.is_fallback
         # Reentrant, because a signal handler or a finalizer may log in the middle of a log call.
         self._lock = threading.RLock()
-        self._spooling = False
+        # Guards writes to the spool and removals from memory. A log call that only adds its line
+        # to memory does not hold it, so the shipper can deliver while a signal interrupts the call.
+        self._move_lock = threading.RLock()
+        self._is_moving = False
         self._sealed = False
         self._waiting: deque[Line] = deque()
-        # Lines that were taken from memory and are not confirmed yet.
+        # Lines that were taken from memory and are not confirmed yet. ``_copied`` of them are also
+        # the first lines of the spool.
         self._taken: deque[Line] = deque()
-        # The memory in use is the difference of the next two counters. Only ``confirm`` changes the
-        # second one.
+        self._copied = 0
+        # The memory in use is the difference of the next two counters, which have different locks.
         self._added_bytes = 0
-        self._confirmed_bytes = 0
+        self._removed_bytes = 0
         self._spooled = 0
         self._taken_are_own = True
         # Counts of this process's lines.
@@ -46,23 +54,24 @@ class LineQueue:
     @property
     def in_memory(self) -> int:
         """The number of lines that would be lost if the process exited now."""
-        return len(self._waiting) + len(self._taken)
+        return len(self._waiting) + len(self._taken) - self._copied
 
     def put(self, line: Line) -> bool:
         """Add a line, or count it as dropped if there is no space. Returns False once sealed."""
         with self._lock:
             if self._sealed:
                 return False
-            self._spool_waiting_lines()
-            if not self._waiting and self._append_to_spool(line):
+            if self._spools_every_line and self._append_to_spool(line):
                 self.accepted += 1
-                self._spool_waiting_lines()  # lines that a signal handler logged meanwhile
-            elif self._added_bytes - self._confirmed_bytes + _size(line) > self._memory_bytes:
-                self.dropped += 1
-            else:
+                self.spill()  # lines that a signal handler logged meanwhile
+            elif self._make_space(_size(line)):
                 self._added_bytes += _size(line)
                 self._waiting.append(line)
                 self.accepted += 1
+            elif self._append_to_spool(line):  # the taken lines leave no space for it
+                self.accepted += 1
+            else:
+                self.dropped += 1
             return True
 
     def offer(self, lines: Sequence[Line]) -> int:
@@ -71,12 +80,12 @@ class LineQueue:
         with self._lock:
             if self._sealed:
                 return 0
-            self._spool_waiting_lines()
-            count = 0 if self._waiting or self._spool is None else self._spool.append_many(lines)
-            self._spooled += count
+            self.spill()
+            with self._moving() as may_move:
+                count = self._write(lines) if may_move and not self.in_memory else 0
             if not count:
                 for line in lines:  # The last one may exceed the limit, so that any line fits.
-                    if self._added_bytes - self._confirmed_bytes >= self._memory_bytes:
+                    if self._free_bytes <= 0:
                         break
                     self._added_bytes += _size(line)
                     self._waiting.append(line)
@@ -95,21 +104,26 @@ class LineQueue:
         spooled = self._spooled
         lines = spool.read()
         self._taken_are_own = not spool.has_abandoned_lines
-        if lines or (not self._waiting and spooled == self._spooled):
+        if lines:
             return lines
-        with self._try_lock() as locked:
-            if not locked or spooled != self._spooled:
+        if self._spools_every_line and not self._waiting:
+            return [] if spooled == self._spooled else None
+        with self._moving() as may_move:
+            if not may_move or spooled != self._spooled:
                 return None  # older lines have reached the spool since it was read
-            self._spooling = True  # a finalizer that logs now must not move the waiting lines
-            try:
-                return self._take_from_memory()
-            finally:
-                self._spooling = False
+            if spool.is_fallback:
+                spool.end_writing()  # the next read deletes the delivered lines
+            return self._take_from_memory()
 
     def confirm(self, count: int) -> None:
         """Forget the first ``count`` lines that were taken."""
         if self._taken:
-            self._confirmed_bytes += sum(_size(self._taken.popleft()) for _ in range(count))
+            with self._moving(timeout_s=-1):
+                copies = min(count, self._copied)
+                self._copied -= copies
+                self._removed_bytes += sum(_size(self._taken.popleft()) for _ in range(count))
+            if self._spool is not None:
+                self._spool.skip(copies)
         elif self._spool is not None:
             self._spool.confirm(count)
         if self._taken_are_own:
@@ -117,14 +131,28 @@ class LineQueue:
 
     def seal(self) -> None:
         """Accept no more lines."""
-        with self._try_lock():
+        with _try_lock(self._lock, _LOCK_WAIT_S):
             self._sealed = True
 
-    def save(self) -> None:
-        """Move the lines in memory to the spool, as far as it has space. Call ``seal`` first."""
-        self._waiting.extendleft(reversed(self._taken))
-        self._taken.clear()
-        self._spool_waiting_lines()
+    def spill(self) -> None:
+        """Write the lines in memory to the spool, as far as it has space, from any thread."""
+        # A single line first, so that a full spool costs a log call little.
+        count, remaining = 1, self.in_memory
+        while remaining > 0 and (written := self._spool_oldest(count)):
+            count, remaining = _SPILL_LINES, remaining - written
+
+    @property
+    def _free_bytes(self) -> int:
+        return self._memory_bytes - self._added_bytes + self._removed_bytes
+
+    def _make_space(self, size: int) -> bool:
+        """Move lines to the spool until ``size`` bytes of memory are free. False if that fails."""
+        count = 1
+        while size > self._free_bytes:
+            if not self._spool_oldest(count):
+                return size <= self._free_bytes  # another thread may have moved them
+            count = _SPILL_LINES
+        return True
 
     def _take_from_memory(self) -> list[Line]:
         size = 0
@@ -133,37 +161,57 @@ class LineQueue:
             size += len(self._waiting.popleft().value)
         return list(self._taken)
 
-    def _spool_waiting_lines(self) -> None:
-        if self._spool is None or self._spooling or not self._waiting:
-            return
-        self._spooling = True
-        try:
-            while self._waiting and self._spool.append(self._waiting[0]):
-                self._spooled += 1
-                size = _size(self._waiting.popleft())
-                self._added_bytes -= size
-        finally:
-            self._spooling = False
+    def _spool_oldest(self, count: int) -> int:
+        """Write up to ``count`` of the lines that are only in memory, and return their number."""
+        with self._moving() as may_move:
+            if not may_move:
+                return 0
+            if self._copied < len(self._taken):
+                written = self._write(list(islice(self._taken, self._copied, self._copied + count)))
+                self._copied += written
+            else:
+                written = self._write(list(islice(self._waiting, count)))
+                self._removed_bytes += sum(_size(self._waiting.popleft()) for _ in range(written))
+            return written
 
     def _append_to_spool(self, line: Line) -> bool:
-        if self._spool is None or self._spooling:
+        """Write a new line, after all older ones."""
+        self.spill()
+        if self._spool is None or self.in_memory:
             return False
-        self._spooling = True
-        try:
-            appended = self._spool.append(line)
+        with self._moving() as may_move:
+            appended = may_move and self._spool.append(line)
             self._spooled += appended
             return appended
-        finally:
-            self._spooling = False
+
+    def _write(self, lines: Sequence[Line]) -> int:
+        count = 0 if self._spool is None else self._spool.append_many(lines)
+        self._spooled += count
+        return count
 
     @contextmanager
-    def _try_lock(self) -> Iterator[bool]:
-        locked = self._lock.acquire(timeout=_LOCK_WAIT_S)
-        try:
-            yield locked
-        finally:
-            if locked:
-                self._lock.release()
+    def _moving(self, timeout_s: float = _LOCK_WAIT_S) -> Iterator[bool]:
+        """Yield False after the timeout, and in a signal handler or finalizer that has interrupted
+        another move."""
+        with _try_lock(self._move_lock, timeout_s) as locked:
+            if not locked or self._is_moving:
+                yield False
+                return
+            try:
+                self._is_moving = True
+                yield True
+            finally:
+                self._is_moving = False
+
+
+@contextmanager
+def _try_lock(lock: threading.RLock, timeout_s: float) -> Iterator[bool]:
+    locked = lock.acquire(timeout=timeout_s)
+    try:
+        yield locked
+    finally:
+        if locked:
+            lock.release()
 
 
 def _size(line: Line) -> int:

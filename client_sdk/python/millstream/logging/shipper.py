@@ -43,12 +43,22 @@ class ShipperConfig:
     memory_bytes: int
     spool: Path | None
     spool_bytes: int
+    #: True if the spool gets only the lines that cannot be delivered.
+    spool_is_fallback: bool = False
+    #: Why there is no spool, if the program has not turned it off.
+    spool_problem: str = ""
 
     def new_spool(self, problems: ProblemReporter) -> Spool | None:
         """Return a new writer and reader of the spool, or None if no spool is configured."""
         if self.spool is None:
             return None
-        return Spool(self.spool, self.destination, self.spool_bytes, problems)
+        return Spool(
+            self.spool,
+            self.destination,
+            self.spool_bytes,
+            problems,
+            is_fallback=self.spool_is_fallback,
+        )
 
 
 class _State(Enum):
@@ -99,6 +109,7 @@ class Shipper:
         # of confirmed lines if a spool file was unreadable.
         self._drained_up_to = 0
         self._dropped_before = 0
+        self._has_explained_loss = False
         # The topic gets a notice with the number of missing lines, at the place of the first one.
         self._announced = 0
         self._announcing = 0
@@ -165,8 +176,8 @@ class Shipper:
         return self._starter == threading.get_ident() or self._delivery.is_own_thread
 
     def flush(self, timeout_s: float) -> bool:
-        """Wait until the lines so far are delivered, or are in the spool while the cluster is
-        unavailable. Returns False after the timeout."""
+        """Wait until the lines so far are delivered, or are in an explicit spool while the cluster
+        is unavailable. After the timeout, write them to the spool, and return False."""
         flush = _Flush(self._queue.accepted, SimpleQueue())
         self._flushes.append(flush)
         self._wake()
@@ -175,6 +186,7 @@ class Shipper:
                 return not self.in_memory
             flush.done.get(timeout=timeout_s)
         except Empty:
+            self._queue.spill()
             return False
         finally:
             self._flushes.remove(flush)
@@ -282,7 +294,10 @@ class Shipper:
             self._problems.resolve("delivery", text)
             return _State.DELIVERED
         error = delivery.error
-        if error is not None and (self._is_stalled() or not error.retriable):
+        is_lasting = error is not None and (self._is_stalled() or not error.retriable)
+        if is_lasting or isinstance(error, UnavailableError):
+            self._queue.spill()
+        if is_lasting:
             destination = self._config.destination
             text = f"cannot deliver log lines to {destination}, retrying: {delivery.cause}"
             self._problems.note("delivery", text)
@@ -329,7 +344,16 @@ class Shipper:
             text = f"dropping log lines because {limit} used up ({self._dropped_before} so far)"
             if (quota := self._delivery.exceeded_quota) is not None:
                 text += f"; {quota.message}"
-            self._problems.note("dropped", text)
+            self._problems.note("dropped", text + self._take_spool_problem())
+
+    def _take_spool_problem(self) -> str:
+        """Explain why the default spool has not kept lines that are lost, but only once."""
+        spool = self._spool
+        problem = spool.problem if spool and spool.is_fallback else self._config.spool_problem
+        if self._has_explained_loss or not problem:
+            return ""
+        self._has_explained_loss = True
+        return f"; {problem}; to keep such lines, set spool to a writable directory"
 
     def _notice(self) -> Line:
         self._announcing = self._unannounced()
@@ -346,6 +370,8 @@ class Shipper:
         """True if the cluster is unreachable or denies access, and all lines are in the spool."""
         if self._spool is None or self.in_memory or not self._delivery.is_busy:
             return False
+        if self._spool.is_fallback and self.has_undelivered_lines:
+            return False  # the cluster may be back in time, and a container's disk may not last
         # A producer that was connected reports only timeouts. It may be waiting for a failover.
         error = self._delivery.cause if self._is_stalled() else self._delivery.error
         return isinstance(error, UnavailableError) or is_denial(error)
@@ -360,12 +386,14 @@ class Shipper:
     def _finish(self) -> None:
         error = self._delivery.cause
         reason = "" if error is None else f" ({self._config.destination}: {error})"
-        self._queue.save()
+        self._queue.spill()
         if self._spool is not None and self._spool.close():
             self._problems.report_at_exit(
                 f"undelivered log lines remain in {self._spool.directory}{reason}"
             )
         if lost := self.in_memory + self._unannounced():
+            if self.in_memory:
+                reason += self._take_spool_problem()
             self._problems.report_at_exit(f"log lines that were not delivered: {lost}{reason}")
         self._problems.report()
         self._delivery.close()

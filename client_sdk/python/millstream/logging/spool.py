@@ -1,4 +1,4 @@
-"""The spool: log lines on the disk, from the log call until a broker acknowledges them.
+"""The spool: log lines on the disk, until a broker acknowledges them.
 
 Each process appends to a folder of its own inside the configured directory. It also adopts the
 folders that exited processes left for the same topic and cluster, and sends those lines first.
@@ -36,12 +36,23 @@ _STRANDED_S = 3600.0
 class Spool:
     """One thread at a time may append, while another thread scans, reads and confirms.
 
-    Disk errors are reported to ``problems``, and never raised.
+    Disk errors are reported to ``problems``, and never raised. A *fallback* spool gets only the
+    lines that cannot be delivered. It is private to the user, and it reports no disk errors,
+    because the program has not asked for it.
     """
 
     def __init__(
-        self, directory: Path, destination: Destination, bytes_max: int, problems: ProblemReporter
+        self,
+        directory: Path,
+        destination: Destination,
+        bytes_max: int,
+        problems: ProblemReporter,
+        *,
+        is_fallback: bool = False,
     ) -> None:
+        self.is_fallback = is_fallback
+        #: The last disk error, as a message.
+        self.problem = ""
         self.directory = directory
         self._destination = destination
         self.bytes_max = bytes_max
@@ -91,22 +102,25 @@ class Spool:
         if len(entries) > self._free_bytes() or Real.monotonic() < self._write_at_s:
             return False
         if has_headers and self._writing is not None and not self._writing.accepts_headers:
-            self._end_writing()
+            self.end_writing()
         folder = self._writing
         try:
             if folder is None:
                 folder = self._writing = SpoolFolder.create(
-                    self.directory, self._destination, accepts_headers=has_headers
+                    self.directory,
+                    self._destination,
+                    accepts_headers=has_headers,
+                    is_private=self.is_fallback,
                 )
                 self._own.append(folder)
             folder.append(entries, self._file_bytes)
         except (OSError, ValueError) as error:  # ValueError: the reader has closed the folder
-            self._end_writing()
+            self.end_writing()
             self._write_at_s = Real.monotonic() + _RETRY_S
             self._report(error)
             return False
         except BaseException:  # such as KeyboardInterrupt, in the middle of an entry
-            self._end_writing()
+            self.end_writing()
             raise
         return True
 
@@ -160,9 +174,15 @@ class Spool:
         except OSError as error:
             self._report(error)
 
+    def skip(self, count: int) -> None:
+        """Confirm the oldest ``count`` lines, which were delivered from memory."""
+        while count and (skipped := min(count, len(self.read()))):
+            self.confirm(skipped)
+            count -= skipped
+
     def close(self) -> bool:
         """Delete delivered lines and leave the others to the next process. True if any remain."""
-        self._end_writing()
+        self.end_writing()
         remaining = bool(self._abandoned)
         for folder in (self._adopted, *self._own):
             if folder is not None:
@@ -170,7 +190,8 @@ class Spool:
                 _release(folder)
         return remaining
 
-    def _end_writing(self) -> None:
+    def end_writing(self) -> None:
+        """Let ``read`` delete the current folder once it is delivered. This counts as an append."""
         folder, self._writing = self._writing, None
         if folder is not None:
             folder.end_writing()
@@ -184,11 +205,9 @@ class Spool:
         is_old = time.time() - _last_write_ns(path) / 1e9 > _STRANDED_S
         if is_old and path not in self._stranded and file_sizes(path) and not is_in_use(path):
             self._stranded.add(path)
-            self._problems.note(
-                "stranded",
-                f"the lines in {path} are kept until a handler for {destination} is started, "
-                "or `millstream ship` reads a pipe for it",
-            )
+            text = f"the lines in {path} are kept until a handler for {destination} is started"
+            ship = "" if self.is_fallback else ", or `millstream ship` reads a pipe for it"
+            self._problems.note("stranded", text + ship)
         return False
 
     def _adopt_next(self) -> SpoolFolder | None:
@@ -225,7 +244,9 @@ class Spool:
                 self._problems.note("corrupt", f"skipped corrupt or deleted lines in {folder.path}")
 
     def _report(self, error: Exception) -> None:
-        self._problems.note("disk", f"cannot use the spool {self.directory}: {error}")
+        self.problem = f"cannot use the spool {self.directory}: {error}"
+        if not self.is_fallback:
+            self._problems.note("disk", self.problem)
 
 
 def _release(folder: SpoolFolder) -> None:

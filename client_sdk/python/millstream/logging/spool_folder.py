@@ -111,11 +111,21 @@ class SpoolFolder:
         watch_forks(self)
 
     @classmethod
-    def create(cls, parent: Path, destination: Destination, *, accepts_headers: bool) -> Self:
+    def create(
+        cls,
+        parent: Path,
+        destination: Destination,
+        *,
+        accepts_headers: bool,
+        is_private: bool = False,
+    ) -> Self:
         """Create a folder to which this process appends."""
         path = parent / f"{os.getpid()}-{uuid4().hex[:8]}"
-        # Log lines may be confidential. Accounts can still share a spool through their group.
-        path.mkdir(mode=0o770, parents=True)
+        if is_private:
+            for ancestor in reversed(path.parents):
+                ancestor.mkdir(mode=0o700, exist_ok=True)
+        # Log lines may be confidential. Accounts can share an explicit spool through their group.
+        path.mkdir(mode=0o700 if is_private else 0o770, parents=True)
         try:
             folder = cls(path)
         except OSError:
@@ -283,7 +293,9 @@ def _file_path(folder: Path, number: int) -> Path:
 
 
 def _open(path: Path, mode: str) -> FileIO:
-    return FileIO(path, mode, opener=lambda name, flags: os.open(name, flags | _OPEN_FLAGS, 0o666))
+    """Open a file. A new one is as private as its folder."""
+    bits = path.parent.stat().st_mode & 0o666
+    return FileIO(path, mode, opener=lambda name, flags: os.open(name, flags | _OPEN_FLAGS, bits))
 
 
 def _try_lock(file: FileIO) -> bool:

@@ -106,7 +106,9 @@ def test_an_outage_costs_no_line(
 def test_what_does_not_fit_into_memory_is_counted_in_the_topic(
     cluster: Cluster, logger: logging.Logger
 ) -> None:
-    handler = MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers, memory_bytes=600_000)
+    handler = MillstreamHandler(
+        bootstrap_servers=cluster.bootstrap_servers, memory_bytes=600_000, spool=False
+    )
     logger.addHandler(handler)
     logger.info("first")
     handler.flush()
@@ -128,7 +130,7 @@ import logging, os, sys
 from millstream.logging import MillstreamHandler
 logging.basicConfig(level=logging.INFO, handlers=[
     MillstreamHandler(
-        bootstrap_servers=sys.argv[1], spool=sys.argv[2] or None, flush_timeout=int(sys.argv[4])
+        bootstrap_servers=sys.argv[1], spool=sys.argv[2] or False, flush_timeout=int(sys.argv[4])
     )
 ])
 logging.info("before")
@@ -182,7 +184,9 @@ def test_without_a_spool_lost_lines_are_told(cluster: Cluster) -> None:
 
 
 def test_lines_in_memory_outlive_a_close_during_an_outage(cluster, logger, capsys):
-    handler = MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers, flush_timeout=0.1)
+    handler = MillstreamHandler(
+        bootstrap_servers=cluster.bootstrap_servers, flush_timeout=0.1, spool=False
+    )
     logger.addHandler(handler)
     cluster.kill(1)
     logger.info("before")

@@ -101,7 +101,7 @@ def test_a_line_that_is_logged_after_logging_has_shut_down_at_exit_is_delivered(
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("spool", [False, True])
-def test_a_line_from_a_destructor_at_exit_goes_to_the_spool_or_to_stderr(program, spool):
+def test_a_line_from_a_destructor_at_exit_is_sent_by_the_next_process(program, spool):
     code = """
         class Session:
             def __del__(self):
@@ -115,7 +115,7 @@ def test_a_line_from_a_destructor_at_exit_goes_to_the_spool_or_to_stderr(program
     errors = program.run(code, spool=spool).stderr
     assert ('"message": "unclosed"' in errors) is not spool
     program.run("", spool=spool)
-    assert program.messages() == (["first", "unclosed"] if spool else ["first"])
+    assert program.messages() == ["first", "unclosed"]
 
 
 @pytest.mark.sampled
@@ -136,7 +136,7 @@ def test_an_outage_delays_the_exit_once_and_not_for_every_late_line(tmp_path, sp
         assert errors.count("because the process is exiting") == (0 if spool else 499)
         cluster.restart(1)
         program.run("", spool=spool)
-        assert program.messages() == [str(number) for number in range(500 if spool else 0)]
+        assert program.messages() == [str(number) for number in range(500)]
 
 
 def test_a_failed_task_that_is_collected_on_the_handlers_thread_is_logged(program):

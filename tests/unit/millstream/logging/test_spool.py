@@ -6,6 +6,7 @@ import itertools
 import os
 import random
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -280,3 +281,57 @@ def test_the_lines_after_a_partial_write_are_delivered(tmp_path, monkeypatch):
     assert [spool.append(line) for line in (first, torn, later)] == [True, False, True]
     assert spool.close()
     assert sorted(_drain(tmp_path)) == [first, later]
+
+
+def _fallback(path, bytes_max=1_000_000):
+    return Spool(path, LOGS, bytes_max, ProblemReporter(), is_fallback=True)
+
+
+@pytest.mark.parametrize("bytes_max", [3_000, 1_000_000])
+@pytest.mark.parametrize("seed", range(20))
+def test_a_fallback_spool_yields_each_line_once_and_in_order(tmp_path, seed, bytes_max):
+    """Lines are logged, delivered and spilled at random. A second process delivers the rest."""
+    chance, spool = random.Random(seed), _fallback(tmp_path, bytes_max)
+    queue, accepted, delivered, in_flight = LineQueue(1_000, spool), [], [], []
+    for line in _lines(*range(300)):
+        queue.put(line)
+        if queue.accepted > len(accepted):
+            accepted.append(line)
+        if chance.random() < 0.05:
+            queue.spill()
+        if chance.random() < 0.1 and in_flight:
+            queue.confirm(count := chance.randint(1, len(in_flight)))
+            delivered, in_flight = delivered + in_flight[:count], in_flight[count:]
+        if chance.random() < 0.5 and not in_flight:
+            in_flight = queue.take()
+    queue.spill()
+    spool.close()
+    assert delivered + _drain(tmp_path) == accepted[: len(accepted) - queue.in_memory]
+    assert bytes_max == 3_000 or queue.dropped == queue.in_memory == 0
+
+
+def test_a_fallback_spool_is_private_and_exists_only_during_an_outage(tmp_path):
+    directory = tmp_path / "state/spool"
+    queue = LineQueue(1_000, _fallback(directory))
+    queue.put(FIRST)
+    assert (_take_all(queue), _contents(tmp_path)) == ([FIRST], {})
+    queue.put(SECOND)
+    queue.spill()
+    modes = {(path.is_dir(), path.stat().st_mode & 0o777) for path in tmp_path.rglob("*")}
+    assert modes == {(True, 0o700), (False, 0o600)}
+    assert _take_all(queue) == [SECOND]
+    queue.put(FIRST)
+    assert (_take_all(queue), _contents(directory)) == ([FIRST], {})
+
+
+def test_threads_that_overflow_the_memory_lose_no_line(tmp_path):
+    spool = _fallback(tmp_path)
+    queue, lines, found = LineQueue(1_000, spool), _lines(*range(3_000)), []
+    with ThreadPoolExecutor(3) as pool:
+        jobs = [pool.submit(list, map(queue.put, lines[first::3])) for first in range(3)]
+        while not all(job.done() for job in jobs):
+            found += _take_all(queue)
+    found += _take_all(queue)
+    by_thread = sorted(found, key=lambda line: int(line.value) % 3)
+    assert by_thread == [*lines[::3], *lines[1::3], *lines[2::3]]
+    assert not spool.close()
