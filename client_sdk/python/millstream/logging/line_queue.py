@@ -63,7 +63,8 @@ class LineQueue:
                 return False
             if self._spools_every_line and self._append_to_spool(line):
                 self.accepted += 1
-                self.spill()  # lines that a signal handler logged meanwhile
+                if self._waiting:  # a signal handler has logged meanwhile
+                    self.spill()
             elif self._make_space(_size(line)):
                 self._added_bytes += _size(line)
                 self._waiting.append(line)
@@ -131,8 +132,10 @@ class LineQueue:
 
     def seal(self) -> None:
         """Accept no more lines."""
-        with _try_lock(self._lock, _LOCK_WAIT_S):
-            self._sealed = True
+        locked = self._lock.acquire(timeout=_LOCK_WAIT_S)
+        self._sealed = True
+        if locked:
+            self._lock.release()
 
     def spill(self) -> None:
         """Write the lines in memory to the spool, as far as it has space, from any thread."""
@@ -176,7 +179,8 @@ class LineQueue:
 
     def _append_to_spool(self, line: Line) -> bool:
         """Write a new line, after all older ones."""
-        self.spill()
+        if self.in_memory:
+            self.spill()
         if self._spool is None or self.in_memory:
             return False
         with self._moving() as may_move:
@@ -193,25 +197,16 @@ class LineQueue:
     def _moving(self, timeout_s: float = _LOCK_WAIT_S) -> Iterator[bool]:
         """Yield False after the timeout, and in a signal handler or finalizer that has interrupted
         another move."""
-        with _try_lock(self._move_lock, timeout_s) as locked:
-            if not locked or self._is_moving:
-                yield False
-                return
-            try:
-                self._is_moving = True
-                yield True
-            finally:
-                self._is_moving = False
-
-
-@contextmanager
-def _try_lock(lock: threading.RLock, timeout_s: float) -> Iterator[bool]:
-    locked = lock.acquire(timeout=timeout_s)
-    try:
-        yield locked
-    finally:
-        if locked:
-            lock.release()
+        if not self._move_lock.acquire(timeout=timeout_s):
+            yield False
+            return
+        was_moving = self._is_moving
+        try:
+            self._is_moving = True
+            yield not was_moving
+        finally:
+            self._is_moving = was_moving
+            self._move_lock.release()
 
 
 def _size(line: Line) -> int:
