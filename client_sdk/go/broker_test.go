@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
@@ -25,7 +27,7 @@ type (
 
 var testTopicID = []byte("0123456789abcdef")
 
-// The result of every look-up of an offset, except that of the earliest one.
+// The log end offset of every partition at the start.
 const listedOffset = 7
 
 // scriptedBroker leads the topic "t" of two partitions, and hands its streams to the test.
@@ -49,6 +51,8 @@ type scriptedBroker struct {
 	newGroup atomic.Bool
 	// How many more look-ups fail with NOT_LEADER.
 	failingLookups atomic.Int32
+	// A look-up by time finds no record, and then one is appended.
+	appended atomic.Uint64
 	// What its clients have logged.
 	log logLines
 }
@@ -146,11 +150,12 @@ func (b *scriptedBroker) WatchCluster(request *pb.WatchClusterRequest, call pb.M
 
 // recreateTopic gives "t" another id and a single partition, and waits until the client knows that.
 func (b *scriptedBroker) recreateTopic(t *testing.T, c *Client) {
-	b.changes <- &pb.WatchClusterResponse{
-		Version:         1,
-		RemovedTopicIds: [][]byte{testTopicID},
-		Topics:          []*pb.Topic{{Name: "t", TopicId: []byte("fedcba9876543210"), Partitions: []*pb.Partition{{LeaderId: proto.Uint32(1)}}}},
-	}
+	b.replaceTopic(t, c, &pb.Topic{Partitions: []*pb.Partition{{LeaderId: proto.Uint32(1)}}})
+}
+
+func (b *scriptedBroker) replaceTopic(t *testing.T, c *Client, topic *pb.Topic) {
+	topic.Name, topic.TopicId = "t", []byte("fedcba9876543210")
+	b.changes <- &pb.WatchClusterResponse{Version: 1, RemovedTopicIds: [][]byte{testTopicID}, Topics: []*pb.Topic{topic}}
 	equal(t, c.cluster.await(t.Context(), func(v *view) bool { return v.version == 1 }), nil)
 }
 
@@ -174,14 +179,20 @@ func (b *scriptedBroker) FetchOffsets(context.Context, *pb.FetchOffsetsRequest) 
 }
 
 func (b *scriptedBroker) ListOffsets(_ context.Context, request *pb.ListOffsetsRequest) (*pb.ListOffsetsResponse, error) {
+	if len(request.Queries) > 10_000 {
+		return nil, status.Error(codes.InvalidArgument, "too many queries")
+	}
 	var response pb.ListOffsetsResponse
 	fails := b.failingLookups.Add(-1) >= 0
 	for _, query := range request.Queries {
-		answer := &pb.OffsetAnswer{Offset: proto.Uint64(listedOffset)}
+		answer := &pb.OffsetAnswer{Offset: new(listedOffset + b.appended.Load())}
 		if fails {
 			answer = &pb.OffsetAnswer{Error: pb.ErrorReason_ERROR_REASON_NOT_LEADER}
 		} else if query.Position.GetEarliest() {
 			answer.Offset = proto.Uint64(0)
+		} else if query.Position.GetTimestampMs() > 0 {
+			answer.Offset = nil
+			b.appended.Add(1)
 		}
 		response.Answers = append(response.Answers, answer)
 	}

@@ -15,7 +15,7 @@ import (
 
 func TestBadSettingsAreRefused(t *testing.T) {
 	address := startBroker(t).address.String()
-	for _, option := range []Option{WithCompression("zip"), WithGroup("g"), WithLinger(time.Hour), WithStart("first"), WithSessionTimeout(10000)} {
+	for _, option := range []Option{WithCompression("zip"), WithGroup("g"), WithLinger(time.Hour), WithStart("first"), WithPartitioner("fnv"), WithSessionTimeout(10000)} {
 		failsWith(t, errorOf(New(t.Context(), []string{address}, option)), "INVALID_CONFIG")
 	}
 	for _, addrs := range [][]string{nil, {"http://" + address}, {address + "," + address}} {

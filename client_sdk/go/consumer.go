@@ -129,11 +129,11 @@ func (c *consumer) start(ctx context.Context) *Error {
 	c.step(c.cluster.view.Load(), &alarm{now: time.Now()})
 	c.cluster.drive(&c.mu, c.wake, c.step)
 	// A leader that is not ready yet, as in a new topic, is asked again.
-	retries := func(p *cursor) bool {
-		return p.query.GetLatest() && p.failure == nil && p.retry.last != nil && p.retry.last.transient() &&
-			c.seen.leader(p.partitionID).address != ""
+	awaited := func(p *cursor) bool {
+		return p.query.GetLatest() && p.failure == nil &&
+			(p.retry.last == nil || p.retry.last.transient() && c.seen.leader(p.partitionID).address != "")
 	}
-	for c.lookingUp || slices.ContainsFunc(c.between(assigned, assigned), retries) {
+	for c.lookingUp || c.member == nil && !c.seen.stale && slices.ContainsFunc(c.between(assigned, assigned), awaited) {
 		if err := c.news.wait(ctx, &c.mu); err != nil {
 			return timeoutError("no broker returned the starting offsets in time", nil, err)
 		}

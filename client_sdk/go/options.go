@@ -46,6 +46,10 @@ func WithRequestTimeout(d time.Duration) Option { return func(s *settings) { s.r
 // WithCompression sets the codec of batches: "none" (the default), "lz4", "zstd", "gzip" or "snappy".
 func WithCompression(codec string) Option { return func(s *settings) { s.compression = codec } }
 
+// WithPartitioner sets the hash of keys for all topics. By default, each topic's key.partitioner
+// setting selects it, so that all producers agree.
+func WithPartitioner(p Partitioner) Option { return func(s *settings) { s.partitioner = p } }
+
 // WithLinger sets how long a batch waits for more records. The default is 0. While an earlier batch
 // of its partition is in flight, a batch waits up to 10 ms regardless of this setting.
 func WithLinger(d time.Duration) Option { return func(s *settings) { s.linger = d } }

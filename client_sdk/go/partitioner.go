@@ -1,7 +1,6 @@
 package millstream
 
 import (
-	"hash/crc32"
 	"math/rand/v2"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
@@ -13,8 +12,9 @@ const stickyBytesMax = 16 << 10
 
 // topicQueues spreads the records of a topic over its partitions.
 type topicQueues struct {
-	view  *view
-	topic *pb.Topic
+	view        *view
+	topic       *pb.Topic
+	partitioner Partitioner
 	// The queues outlive a topic that is recreated, which keeps the records in order. There may
 	// therefore be more queues than partitions.
 	queues []*queue
@@ -41,6 +41,7 @@ func (p *producer) queuesOf(name string) *topicQueues {
 		p.topics[name] = t
 	}
 	t.view, t.topic, t.sticky = v, topic, t.sticky%len(topic.Partitions)
+	t.partitioner = p.cluster.partitionerOf(topic)
 	for n := len(t.queues); n < len(topic.Partitions); n++ {
 		t.queues = append(t.queues, &queue{partitionID: partitionID{TopicPartition{name, n}, string(topic.TopicId)}})
 	}
@@ -55,14 +56,13 @@ func (t *topicQueues) choose(partition int, key []byte, size int) (_ *queue, byK
 		return nil, false, newError("UNKNOWN_PARTITION", "the topic %q has the partitions 0 to %d, not %d", t.topic.Name, count-1, partition)
 	case partition != anyPartition:
 		return t.queues[partition], false, nil
-	case len(key) == 0:
+	case t.partitioner == "" && key != nil:
+		return nil, false, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: upgrade it, or use SendTo", t.topic.Name)
+	}
+	if partition = t.partitioner.partition(key, count); partition == anyPartition {
 		return t.stickyQueue(size), false, nil
 	}
-	switch t.topic.KeyPartitioner {
-	case pb.KeyPartitioner_KEY_PARTITIONER_UNSPECIFIED, pb.KeyPartitioner_KEY_PARTITIONER_CRC32:
-		return t.queues[crc32.ChecksumIEEE(key)%uint32(count)], true, nil
-	}
-	return nil, false, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: upgrade it, or use SendTo", t.topic.Name)
+	return t.queues[partition], true, nil
 }
 
 // stickyQueue returns the queue for a record without a key. It prefers partitions that have a leader.

@@ -16,7 +16,7 @@ func (p *producer) followTopic(q *queue, v *view) {
 		return
 	}
 	for _, b := range slices.Clone(q.batches) {
-		if !b.fitsSuccessor(v) {
+		if !b.fitsSuccessor(v, p.cluster.settings) {
 			p.fail(b, newError("UNKNOWN_TOPIC", "the topic %q was deleted", q.Topic))
 		}
 	}
@@ -39,7 +39,7 @@ func (p *producer) followTopic(q *queue, v *view) {
 // fitsSuccessor reports whether a batch may go to the recreated topic. It may not if consumers may
 // have read it from the deleted topic, or if its keys now belong to other partitions. After a
 // restore, every batch is sent again.
-func (b *pendingBatch) fitsSuccessor(v *view) bool {
+func (b *pendingBatch) fitsSuccessor(v *view, s *settings) bool {
 	if b.maybeStored && b.restores == v.restores {
 		return false
 	}
@@ -47,7 +47,8 @@ func (b *pendingBatch) fitsSuccessor(v *view) bool {
 	if old == nil || old.restores != v.restores || topic == nil {
 		return true
 	}
-	return len(old.topics[topic.Name].Partitions) == len(topic.Partitions)
+	deleted := old.topics[topic.Name]
+	return len(deleted.Partitions) == len(topic.Partitions) && s.partitionerOf(deleted) == s.partitionerOf(topic)
 }
 
 // findSuccessor looks a missing topic up, and fails its records if it does not exist. Only after a

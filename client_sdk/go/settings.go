@@ -38,7 +38,9 @@ type settings struct {
 	loginProblem         string
 	plaintextCredentials bool
 
-	compression                          string
+	compression string
+	// Empty: that of each topic.
+	partitioner                          Partitioner
 	linger, deliveryTimeout              time.Duration
 	batchBytes, recordBytes, bufferBytes int
 
@@ -94,6 +96,7 @@ func (s *settings) check(addrs []string) *Error {
 		{s.logger != nil, "WithLogger needs a logger"},
 		{s.requestTimeout >= time.Millisecond, "WithRequestTimeout needs at least a millisecond"},
 		{knownCodec, fmt.Sprintf("WithCompression needs none, lz4, zstd, gzip or snappy, not %q", s.compression)},
+		{s.partitioner == "" || s.partitioner == Murmur2 || s.partitioner == CRC32, "WithPartitioner needs Murmur2 or CRC32"},
 		{s.linger >= 0, "WithLinger needs a time that is not negative"},
 		{s.deliveryTimeout > s.linger, "WithDeliveryTimeout needs a longer time than WithLinger"},
 		{s.batchBytes > 0 && s.batchBytes <= batchBytesMax, fmt.Sprint("WithBatchBytes needs 1 to ", batchBytesMax)},

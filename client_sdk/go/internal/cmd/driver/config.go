@@ -34,6 +34,7 @@ var texts = map[string]func(string) millstream.Option{
 	"token.file":        withTokenFile,
 	"group.id":          millstream.WithGroup,
 	"compression.type":  millstream.WithCompression,
+	"partitioner":       func(name string) millstream.Option { return millstream.WithPartitioner(millstream.Partitioner(name)) },
 	"auto.offset.reset": func(start string) millstream.Option { return millstream.WithStart(millstream.Start(start)) },
 }
 
