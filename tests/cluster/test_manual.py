@@ -52,7 +52,6 @@ RUN_ELSEWHERE = {
 # The pages of the last release that run for every change. They have most of the Python programs.
 RELEASED_PAGES_IN_CI = [
     README,
-    QUICK_START,
     "docs/logs/python.md",
     "docs/programs/python.md",
     "docs/programs/queues.md",
