@@ -48,7 +48,8 @@ def test_a_producer_knows_its_loop(cluster: FakeCluster) -> None:
                 await use
         with pytest.raises(InvalidRequestError, match="belongs to another event loop"):
             producer.send_nowait("t", b"2")
-        await producer.close()
+        with pytest.raises(MillstreamError, match="PURGED: 1 record failed"):
+            await producer.close()
         with pytest.raises(MillstreamError, match="closed"):
             await producer.send("t", b"3")
 
