@@ -866,8 +866,9 @@ class AsyncConsumer(UnsupportedConsumerNames, Generic[V]):
     def _rewind(self) -> None:
         if self._started:
             self._client.check_usable()
-            self._core.rewind(self._now_ms())
-            self._pump()
+        # A block is also open after a poll that has timed out before the consumer was connected.
+        self._core.rewind(self._now_ms())
+        self._pump()
 
     # --- waiting ----------------------------------------------------------------------------------
 

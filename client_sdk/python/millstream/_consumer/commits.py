@@ -232,7 +232,9 @@ def _note_results(
         if error is not None:
             partition.has_failed_commit = True
         elif partition.topic_id == topic_id:
-            partition.committed = partition.accounted = offset.offset
+            partition.committed = offset.offset
+            if basis is partition.basis:  # Otherwise, a seek has followed the commit.
+                partition.accounted = max(partition.accounted, offset.offset)
         if not ticket.rewinds(name):
             continue
         if error is None:

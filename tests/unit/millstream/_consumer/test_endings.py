@@ -7,7 +7,15 @@ import uuid
 
 import pytest
 
-from millstream import Admin, Consumer, NewTopic, Producer, RebalanceListener, TopicPartition
+from millstream import (
+    Admin,
+    AsyncConsumer,
+    Consumer,
+    NewTopic,
+    Producer,
+    RebalanceListener,
+    TopicPartition,
+)
 from millstream.compat import confluent
 from millstream.testing import Cluster
 from tests.waiting import LIMIT_S, wait_until
@@ -104,6 +112,17 @@ def test_a_commit_of_the_last_record_of_a_transaction_leaves_nothing_to_warn_of(
     marker = TopicPartition(orders, 0)
     wait_until(lambda: consumer.poll(0.01) or consumer.position(marker) == 12, "the marker")
     consumer.close()
+    assert ADVICE not in caplog.text
+
+
+async def test_a_commit_that_is_acknowledged_after_a_seek_leaves_nothing_to_warn_of(
+    servers, orders, caplog
+):
+    settings = {"bootstrap_servers": servers, "enable_auto_commit": False}
+    async with AsyncConsumer(orders, group_id=orders, **settings) as consumer:
+        await consumer.consume(2, LIMIT_S)
+        await consumer.commit(asynchronous=True)
+        consumer.seek(TopicPartition(orders, 0), 8)
     assert ADVICE not in caplog.text
 
 

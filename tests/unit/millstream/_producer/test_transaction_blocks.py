@@ -298,6 +298,17 @@ async def test_a_block_that_is_cancelled_while_it_waits_for_records_loses_none(w
             assert values(records) == [b"a"]
 
 
+async def test_a_block_that_aborts_before_its_consumer_has_connected_does_not_stay_open(world):
+    fill(world, b"a")
+    async with world.producer(AsyncProducer) as producer:
+        consumer = world.consumer(AsyncConsumer)
+        with pytest.raises(ZeroDivisionError):
+            async with producer.transaction(consumer, timeout=0):
+                raise ZeroDivisionError
+        async with consumer, producer.transaction(consumer) as records:
+            assert values(records) == [b"a"]
+
+
 def test_polls_return_plain_lists(world, consumer):
     fill(world, *DIGITS)
     polled = consumer.consume(2, LIMIT_S), *consumer.getmany(max_records=2).values()
