@@ -52,6 +52,48 @@ def test_a_plain_commit_may_include_only_delivered_records(ledger, offset, names
     assert found(ledger) == names
 
 
+@pytest.mark.parametrize(
+    ("has_asked", "offset", "names"),
+    [(False, 5, []), (False, 8, ["commit-unasked"]), (True, 8, [])],
+)
+def test_a_commit_during_the_close_may_not_include_the_last_list(ledger, has_asked, offset, names):
+    account = reader(ledger, range(5), auto_commit=False)
+    receive(account, range(5, 8))
+    if has_asked:
+        account.asks_for_more()
+    account.is_ending = True
+    with account.committing():
+        ledger.changed(PLACE, offset)
+    assert found(ledger) == names
+
+
+def test_a_commit_makes_the_delivered_records_due(ledger):
+    ledger.is_calm = True
+    account = reader(ledger, range(5))
+    ledger.check_due(*account.expect_processed([PLACE], "closes"))
+    assert found(ledger) == []
+    with account.committing():
+        pass
+    ledger.check_due(*account.expect_processed([PLACE], "closes"))
+    assert found(ledger) == ["processed-not-committed"]
+
+
+@pytest.mark.parametrize("offsets", [range(3), range(7, 9)])
+def test_latest_may_deliver_nothing_before_an_offset_is_stored(offsets):
+    ledger = Ledger("readers", count().__next__, uses_latest=True)
+    reader(ledger, offsets)
+    assert found(ledger) == ["record-out-of-turn"]
+
+
+def test_latest_may_choose_only_the_first_offset():
+    ledger = Ledger("readers", count().__next__, uses_latest=True)
+    ledger.changed(PLACE, 7)
+    reader(ledger, range(7, 9))
+    assert found(ledger) == []
+    ledger.changed(PLACE, 20)
+    assert found(ledger) == ["commit-unasked"]
+
+
 @pytest.mark.parametrize("offsets", [range(4, 6), range(6, 8)])
 def test_a_repeated_or_skipped_record_is_reported(ledger, offsets):
     receive(reader(ledger, range(5)), offsets)

@@ -141,6 +141,15 @@ def test_a_fenced_producer_may_not_commit_again():
     assert story.names() == {"zombie-commit"}
 
 
+@pytest.mark.parametrize(("answer", "expected"), [(False, set()), (True, {"mistake-committed"})])
+def test_a_transaction_with_a_mistake_may_not_commit(answer, expected):
+    story = Story()
+    transaction = story.write()
+    transaction.mistake = "one of its sends has failed"
+    story.commit(transaction, answer, read=2 if answer else 0)
+    assert story.names() == expected
+
+
 def test_exactly_one_committed_transaction_processes_each_input():
     story = Story()
     story.write(inputs=[0])

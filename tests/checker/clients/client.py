@@ -249,7 +249,6 @@ class Member(Client):
         consumer = Consumer(
             **self.connection,
             group_id=self.options["group"],
-            auto_offset_reset="earliest",
             enable_auto_commit=False,
             session_timeout_ms=6_000,
         )

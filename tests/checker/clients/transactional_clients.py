@@ -8,7 +8,14 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from millstream import Consumer, ConsumerRecord, MillstreamError, Producer, TopicPartition
+from millstream import (
+    Consumer,
+    ConsumerRecord,
+    InvalidRequestError,
+    MillstreamError,
+    Producer,
+    TopicPartition,
+)
 from tests.checker.clients.notes import IDEMPOTENT, Notes
 from tests.checker.clients.role import Client, partitions_of
 from tests.checker.history import Outcome
@@ -175,17 +182,28 @@ class Processor(_Transactional):
         with Consumer(
             **self.connection,
             group_id=self.options["group"],
-            auto_offset_reset="earliest",
             enable_auto_commit=False,
             session_timeout_ms=6_000,
         ) as consumer:
             consumer.subscribe(sorted({one.topic for one in self.partitions}))
             while not self.flags.stopping:
                 reads = consumer.getmany(timeout_ms=_POLL_MS)
-                # Without records, the offsets still move past markers and aborted records.
+                offsets = _offsets_after(reads, consumer)
                 with session.transaction(reads):
                     session.send(random.choices(outputs, k=sum(map(len, reads.values()))))
-                    session.producer.send_offsets(consumer)
+                    session.producer.send_offsets(consumer, offsets)
                     time.sleep(random.uniform(0, _PAUSE_S))
                     if not reads or random.random() > _ABORTED:
                         session.commit()
+
+
+def _offsets_after(
+    reads: Mapping[TopicPartition, Sequence[ConsumerRecord]], consumer: Consumer
+) -> dict[TopicPartition, int]:
+    """Return the offsets after a poll, which also move past markers and aborted records."""
+    offsets = {place: records[-1].offset + 1 for place, records in reads.items()}
+    for place in consumer.assignment():
+        with contextlib.suppress(InvalidRequestError):  # The partition was revoked meanwhile.
+            if consumer.lag(place) is not None:  # Otherwise, ``position`` may wait.
+                offsets[place] = consumer.position(place)
+    return offsets

@@ -17,6 +17,9 @@ GROUP_CLASSES: dict[str, tuple[float, float]] = {
     "pause_coordinator": (0.5, 6.0),
     "stop_coordinator": (0.4, 2.0),
 }
+_DELETIONS = {"delete_records": (0.25, 0.0)}
+# The share of the groups whose auto.offset.reset is latest.
+_LATEST = 0.4
 # The share of the schedules that wait for offsets to expire, which takes a simulated minute.
 _EXPIRING = 0.12
 # A call of `process` lasts for seconds, so half of the schedules keep their time for other calls.
@@ -44,7 +47,11 @@ def draw_consumer_plan(seed: int, *, faults: bool = True) -> Plan:
     writer = replace(SLOW, pause_s=0.1)
     plan = replace(scene_plan((), writer, partitions=3, coordinators=1, lasts_s=8.0), seed=seed)
     plan = replace(plan, has_typed_topics=seed >= FIRST_TYPED_SEED and seed % 2 == 0)
-    return _with_consumers(plan) if faults else plan
+    if not faults:
+        return plan
+    # Deleted records excuse the mistakes that concern them, so most schedules keep all.
+    deletions = _faults(Random(f"{seed}/deletions"), plan, _DELETIONS)
+    return _with_consumers(_with_faults(plan, [*plan.faults, *deletions]))
 
 
 def _with_consumers(plan: Plan) -> Plan:
@@ -54,6 +61,9 @@ def _with_consumers(plan: Plan) -> Plan:
     consumers = (*shared, _consumer(random, is_alone=True))
     if (share := Random(f"{plan.seed}/process").choice(_PROCESS_SHARES)) > 0:
         consumers = tuple(replace(one, process_share=share) for one in consumers)
+    policies = Random(f"{plan.seed}/latest")
+    uses_latest = {is_alone: policies.random() < _LATEST for is_alone in (False, True)}
+    consumers = tuple(replace(one, uses_latest=uses_latest[one.is_alone]) for one in consumers)
     classes = {kind: limits for kind, limits in GROUP_CLASSES.items() if "member" in kind}
     first = len(plan.members)
     added = _aimed(_faults(random, plan, classes)[::2], range(first, first + len(consumers)))

@@ -119,7 +119,6 @@ class Member(MemberProgram):
         consumer = self.consumer = AsyncConsumer(
             bootstrap_servers=",".join(machine.address for machine in self.world.brokers),
             group_id=history.name,
-            auto_offset_reset="earliest",
             enable_auto_commit=plan.auto_commit,
             auto_commit_interval_ms=300,
             session_timeout_ms=plan.session_timeout_ms,

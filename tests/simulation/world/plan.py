@@ -150,6 +150,8 @@ class ConsumerPlan:
     is_static: bool = False
     # The share of its steps that are calls of ``process``.
     process_share: float = 0.0
+    # True for auto.offset.reset=latest, and False for the default. The whole group has the same.
+    uses_latest: bool = False
 
 
 @dataclass(frozen=True, slots=True)

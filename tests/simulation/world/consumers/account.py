@@ -24,6 +24,9 @@ class _Reading:
 
     position: Target
     processed: Target
+    # The position when the program last asked for more. If that call has failed, or was cancelled,
+    # the consumer counts the records before either this position or ``processed`` as processed.
+    asked_at: Target | None = None
     is_assigned: bool = False
     is_paused: bool = False
     seek: Seek | None = None
@@ -42,6 +45,9 @@ class Account:
         self.name = name
         self.ledger = ledger
         self.is_member = True
+        # True while the consumer closes or unsubscribes. This makes no record processed, not even
+        # if the listener calls ``commit``.
+        self.is_ending = False
         self._auto_commit = auto_commit
         self._readings: dict[Place, _Reading] = {}
         # The offsets of each pending call of ``commit``, or None for the positions.
@@ -105,6 +111,7 @@ class Account:
         """Record a seek, which declares everything before its target processed."""
         reading = self._of(place)
         reading.position = reading.processed = target
+        reading.asked_at = None
         reading.seek = Seek(self.name, self.ledger.now_s(), self.is_member)
         reading.awaits_seek = True
         reading.committed_ahead = 0
@@ -121,6 +128,8 @@ class Account:
     def asks_for_more(self) -> None:
         """Record the start of a call that may count the delivered records as processed. If it
         fails or is cancelled, it may not have got that far."""
+        for reading in self._readings.values():
+            reading.asked_at = reading.position
         if self._auto_commit:
             self._allow_positions()
 
@@ -190,17 +199,24 @@ class Account:
     @contextmanager
     def committing(self, offsets: Mapping[Place, int] | None = None) -> Generator[None]:
         """Record a call of ``commit``. It takes effect at any moment before it returns, while other
-        tasks may read and seek."""
+        tasks may read and seek. Without offsets, it declares the delivered records processed."""
+        declares = offsets is None and not self.is_ending
+        declared = [(one, one.position) for one in self._readings.values() if declares]
         self._commit_calls.append(offsets)
         self._allow_pending_commits()
         try:
             yield
         finally:
             self._commit_calls.remove(offsets)
+        for reading, position in declared:
+            if reading.position is position:
+                reading.processed = position
 
     def _allow_pending_commits(self) -> None:
         for offsets in self._commit_calls:
-            if offsets is None:
+            if offsets is None and self.is_ending:
+                self._allow_processed()
+            elif offsets is None:
                 self._allow_positions()
             for place, offset in (offsets or {}).items():
                 self._allow_offset(place, offset)
@@ -208,6 +224,11 @@ class Account:
     def _allow_positions(self) -> None:
         for place, reading in self._readings.items():
             self.ledger.allow(place, reading.position, reading.seek)
+
+    def _allow_processed(self) -> None:
+        for place, reading in self._readings.items():
+            for target in filter(None, (reading.processed, reading.asked_at)):
+                self.ledger.allow(place, target, reading.seek)
 
     def _allow_offset(self, place: Place, offset: int) -> None:
         reading = self._of(place)
@@ -217,8 +238,8 @@ class Account:
             self._waive_due(reading)
 
     def expect_positions(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
-        """Begin to wait for a commit of the positions."""
-        return self._expect(places, reason, processed=False)
+        """Begin to wait for the result of ``commit()``."""
+        return self._expect(places, reason, processed=self.is_ending)
 
     def expect_processed(self, places: Iterable[Place], reason: str) -> list[DueCommit]:
         """Begin to wait for an automatic commit, if one must succeed now."""

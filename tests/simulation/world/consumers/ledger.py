@@ -7,6 +7,9 @@
 - ``processed-not-committed``, ``replay-not-committed``: a commit that is due reaches the
   coordinator (invariant 67, automatic commits).
 - ``offset-expired``: the offset of a partition that is being read is not deleted (invariant 68).
+
+With ``latest``, any offset may become a partition's first one. It is the only way to start, so a
+record that is delivered before it is stored is out of turn (invariant 72, starting positions).
 """
 
 from collections import defaultdict
@@ -54,7 +57,7 @@ class _Partition:
     # None if the group has no offset.
     stored: int | None = None
     # Reading starts at one of these offsets.
-    ever_stored: set[int] = field(default_factory=lambda: {0})
+    ever_stored: set[int] = field(default_factory=set)
     # The offsets that may be committed, each with the seek that allows it to lower the offset.
     allowed: set[tuple[Target, Seek | None]] = field(default_factory=set)
     due: list[DueCommit] = field(default_factory=list)
@@ -74,14 +77,17 @@ class _Partition:
 class Ledger:
     """The ledger of one group."""
 
-    def __init__(self, name: str, now_s: Callable[[], float]) -> None:
+    def __init__(self, name: str, now_s: Callable[[], float], *, uses_latest: bool = False) -> None:
         self.name = name
+        self._uses_latest = uses_latest
         self.now_s = now_s
         # Checks that a partition has one owner at a time.
         self.owners = GroupHistory(name)
         # True once all faults are over, so that a commit must succeed.
         self.is_calm = False
-        self._partitions: dict[Place, _Partition] = defaultdict(_Partition)
+        self._partitions: dict[Place, _Partition] = defaultdict(
+            lambda: _Partition(ever_stored=set() if uses_latest else {0})
+        )
         self._findings: list[_Finding] = []
 
     # What the programs do
@@ -140,7 +146,8 @@ class Ledger:
         """Record the offset that a coordinator has loaded. It may lack unacknowledged commits."""
         known = self._partitions[place]
         known.stored = offset
-        known.ever_stored.add(offset or 0)
+        if offset is not None:
+            known.ever_stored.add(offset)
         self._meet_due(known)
 
     def changed(self, place: Place, offset: int | None) -> None:
@@ -151,7 +158,7 @@ class Ledger:
             if since_s is not None and self.now_s() - since_s > _RENEWAL_S:
                 text = f"{before} was deleted, although it is being read since {since_s:.3f} s"
                 self.note("offset-expired", place, text)
-        elif offset > before:
+        elif offset > before and not (self._uses_latest and known.stored is None):
             targets = [target for target, _ in known.allowed]
             text = f"{offset} is committed after {before}, but no program has reached it"
             self.check("commit-unasked", place, offset, [*targets, Target.at(before)], text)

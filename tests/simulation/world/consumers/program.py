@@ -144,9 +144,7 @@ class RandomProgram:
         if ending == "close_from_task":
             self._process.spawn(self._read_once())
             await asyncio.sleep(self._random.uniform(0, 0.5))
-        if ending != "exception":
-            self._account.asks_for_more()
-            self._account.all_processed()
+        self._account.is_ending = True
         if ending == "hasty_close":
             return []
         return self._expect_release(self._consumer.assignment(), f"has ended by {ending}")
@@ -304,11 +302,11 @@ class RandomProgram:
     async def _unsubscribe(self) -> None:
         self._world.count("program_unsubscribes")
         account = self._account
-        account.asks_for_more()
-        account.all_processed()
+        account.is_ending = True
         expected = self._expect_release(self._consumer.assignment(), "has unsubscribed")
         with suppress(ListenerError):
             await (self._consumer.unsubscribe() if account.is_member else self._consumer.unassign())
+        account.is_ending = False
         account.revoked(account.places)
         self._due_at_revocations.clear()
         for due in expected:

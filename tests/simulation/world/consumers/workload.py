@@ -23,6 +23,8 @@ from tests.simulation.world.process import Process
 from tests.simulation.world.world import World
 
 _RESTART_S = 0.2
+# With `latest`, the first start should meet records and faults.
+_LATE_START_S = 5.0
 # After the faults, coordinators take their shards back and members rejoin.
 _RECOVERY_S = 5.0
 _CALM_S = 10.0
@@ -52,6 +54,8 @@ class ConsumerHost(RestartedProgram):
 
     async def run(self, process: Process) -> None:
         """See ``RestartedProgram``."""
+        if self.plan.uses_latest and not self._programs:
+            await asyncio.sleep(process.random.uniform(0, _LATE_START_S))
         while not self.leaving:
             self._programs += 1
             name = f"{self.name}/{self._programs}"
@@ -71,7 +75,7 @@ class ConsumerHost(RestartedProgram):
         return AsyncConsumer.from_config(
             {"bootstrap.servers": ",".join(machine.address for machine in self.world.brokers)},
             group_id=self._ledger.name,
-            auto_offset_reset="earliest",
+            **({"auto_offset_reset": "latest"} if plan.uses_latest else {}),
             enable_auto_commit=plan.auto_commit,
             auto_commit_interval_ms=plan.auto_commit_interval_ms,
             session_timeout_ms=plan.session_timeout_ms,
@@ -101,7 +105,8 @@ class Consumers:
         for number, consumer in enumerate(plan.consumers, 1):
             name = f"consumer{number}"
             group = name if consumer.is_alone else "programs"
-            ledger = self._ledgers.setdefault(group, Ledger(group, lambda: world.loop.now))
+            ledger = Ledger(group, lambda: world.loop.now, uses_latest=consumer.uses_latest)
+            ledger = self._ledgers.setdefault(group, ledger)
             self.hosts.append(ConsumerHost(world, name, consumer, ledger, self._places))
         self._stored = StoredOffsets(world, self._ledgers, self._places)
         self._records: set[tuple[Place, int]] = set()

@@ -42,6 +42,8 @@ class Transaction:
     answer: bool | None = None
     # When a client first learned that it was committed, from the answer or by reading a record.
     known_s: float = inf
+    # The program's mistake because of which the SDK must not commit it, or empty.
+    mistake: str = ""
 
 
 @dataclass(eq=False)

@@ -1,16 +1,19 @@
 """A transactional program that uses the Python SDK: a producer, or a processor in a group."""
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
 from millstream import (
     AsyncConsumer,
     AsyncProducer,
+    ConsumerRecord,
     LogTruncatedError,
     MillstreamError,
     TopicPartition,
 )
+from millstream._client.transaction_input import BLOCK_FORM
 from tests.simulation.world.clients import client_process, opener
 from tests.simulation.world.plan import ProgramPlan
 from tests.simulation.world.transactions.ledger import Incarnation, Transaction, Write
@@ -21,6 +24,11 @@ _RETRY_S = 0.1
 
 class Rollback(Exception):
     """The application decides against its transaction."""
+
+
+def offsets_after(records: Iterable[ConsumerRecord]) -> dict[TopicPartition, int]:
+    """Return the offsets that commit these records."""
+    return {TopicPartition(one.topic, one.partition): one.offset + 1 for one in records}
 
 
 class SdkProgram:
@@ -35,6 +43,7 @@ class SdkProgram:
         self.name = f"{plan.transactional_id}#{next(stage.numbers)}"
         self.process = client_process(stage.world, self.name)
         self._leaving = False
+        self._has_polled = False
         self._last_error = ""
 
     def __str__(self) -> str:
@@ -65,7 +74,6 @@ class SdkProgram:
             return None
         consumer = AsyncConsumer(
             group_id=GROUP_ID,
-            auto_offset_reset="earliest",
             enable_auto_commit=False,
             session_timeout_ms=member.session_timeout_ms,
             max_poll_interval_ms=member.max_poll_interval_ms,
@@ -110,6 +118,8 @@ class SdkProgram:
             place = TopicPartition(topic, int(number))
             consumer.seek(place, int(error.details["truncated_offset"]))
         except MillstreamError as error:
+            if BLOCK_FORM in str(error):
+                raise AssertionError(f"a correct block was rejected: {error}") from error
             self._last_error = str(error)
             self._stage.world.count(f"transaction_error_{error.code}")
             if error.fatal:
@@ -119,32 +129,26 @@ class SdkProgram:
     async def _work(
         self, incarnation: Incarnation, producer: AsyncProducer, consumer: AsyncConsumer | None
     ) -> None:
-        taken = await consumer.getmany(timeout_ms=300) if consumer is not None else {}
-        if taken or consumer is None:
-            transaction = self._ledger.begin(incarnation)
-            for place, records in taken.items():
-                for record in records:
-                    transaction.inputs.append((tuple(place), record.offset))
-                    self._ledger.read(self.name, tuple(place), record.offset, record.value)
-            await self._run(transaction, producer, consumer)
-
-    async def _run(
-        self, transaction: Transaction, producer: AsyncProducer, consumer: AsyncConsumer | None
-    ) -> None:
+        """Run a block that polls, or poll and then name the offsets."""
         ledger, plan, random = self._ledger, self._plan, self.process.random
+        names_offsets = consumer is not None and (
+            self._must_name_offsets(consumer) or random.random() < 0.5
+        )
+        taken = await self._poll(consumer) if names_offsets else []
+        block = producer.transaction(None if names_offsets else consumer, timeout=0.3)
+        transaction = ledger.begin(incarnation)
         try:
-            async with producer.transaction(consumer):
-                for _ in range(random.choice((1, 1, 2))):
-                    for write, value in self._stage.new_writes(transaction, plan, random):
-                        topic, partition = write.place
-                        headers = self._stage.world.tokens.headers(random)
-                        receipt = await producer.send(
-                            topic, value, key=write.key, headers=headers, partition=partition
-                        )
-                        self.process.spawn(self._note(write, receipt))
-                    await asyncio.sleep(random.uniform(0, plan.work_s))
-                if consumer is not None and random.random() < 0.7:  # or else just before the commit
-                    await producer.send_offsets(consumer)
+            async with block as records:
+                taken += records
+                has_output = consumer is None or bool(taken)
+                if has_output:
+                    self._note_inputs(transaction, taken)
+                    await self._send_output(transaction, producer)
+                if names_offsets:
+                    await producer.send_offsets(consumer, offsets_after(taken))
+                if not has_output:  # Even a zombie can commit an empty transaction.
+                    return
+                if names_offsets:
                     await asyncio.sleep(random.uniform(0, plan.work_s))
                 if random.random() < plan.abort_share:
                     raise Rollback
@@ -155,6 +159,36 @@ class SdkProgram:
             raise
         ledger.answered(transaction, committed=True)
         self._stage.world.count("transactions_committed")
+
+    def _must_name_offsets(self, consumer: AsyncConsumer) -> bool:
+        """True if an abort may have left records uncommitted, which a block would reject. An abort
+        rewinds only a consumer that the producer already knows."""
+        return self._has_polled and not consumer._core.transaction_offsets.is_attached
+
+    async def _poll(self, consumer: AsyncConsumer | None) -> list[ConsumerRecord]:
+        if consumer is None:
+            return []
+        self._has_polled = True
+        taken = await consumer.getmany(timeout_ms=300)
+        return [record for records in taken.values() for record in records]
+
+    def _note_inputs(self, transaction: Transaction, records: Iterable[ConsumerRecord]) -> None:
+        for record in records:
+            place = record.topic, record.partition
+            transaction.inputs.append((place, record.offset))
+            self._ledger.read(self.name, place, record.offset, record.value)
+
+    async def _send_output(self, transaction: Transaction, producer: AsyncProducer) -> None:
+        plan, random = self._plan, self.process.random
+        for _ in range(random.choice((1, 1, 2))):
+            for write, value in self._stage.new_writes(transaction, plan, random):
+                topic, partition = write.place
+                headers = self._stage.world.tokens.headers(random)
+                receipt = await producer.send(
+                    topic, value, key=write.key, headers=headers, partition=partition
+                )
+                self.process.spawn(self._note(write, receipt))
+            await asyncio.sleep(random.uniform(0, plan.work_s))
 
     async def _note(self, write: Write, receipt: Any) -> None:
         with suppress(MillstreamError):

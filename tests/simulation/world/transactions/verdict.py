@@ -1,4 +1,4 @@
-"""Checks the ledger of a finished schedule against invariants 24 and 41 to 44.
+"""Checks the ledger of a finished schedule against invariants 24, 41 to 44 and 71.
 
 The checks know only what clients saw. A transaction counts as committed if its producer was told
 so, or if any consumer has read one of its records.
@@ -34,6 +34,9 @@ def violations(ledger: Ledger, excuses: Excuses, inputs: Collection[Place] = ())
         if transaction in verdict.committed:
             yield from verdict.committed_whole(transaction)
             yield from verdict.not_fenced(transaction)
+            if transaction.mistake:
+                text = f"{transaction.name} is committed, although {transaction.mistake}"
+                yield "mistake-committed", text
         yield from verdict.reads_allowed(transaction)
     yield from verdict.stable_offsets()
     for place in inputs:
