@@ -64,6 +64,17 @@ test("spreads a burst of keyless records in batches of 16 KiB", async (t) => {
   assert.deepEqual(batches.sort(), ["0: 16", "1: 16", "2: 16"]);
 });
 
+test("follows the hash of a recreated topic that has accepted a keyless record", async (t) => {
+  const fake = await FakeBroker.start(t);
+  fake.partitions = 7;
+  const producer = fake.producer();
+  await producer.send({ ...record, partition: 0 });
+  fake.topicId = new Uint8Array(16).fill(1);
+  fake.keyPartitioner = KeyPartitioner.MURMUR2;
+  await producer.send({ ...record, partition: crc32("a") % 7 });
+  assert.equal((await producer.send({ ...record, key: "a" })).partition, 5);
+});
+
 for (const partitions of [2, 7]) {
   test(`places keys in order in a topic that was just recreated with ${partitions} partitions`, async (t) => {
     const fake = await FakeBroker.start(t);

@@ -31,6 +31,7 @@ export class Publisher {
   #sequence = 0;
   // True if an attempt may have stored the batch under way.
   #unsure = false;
+  #topicChecked = false;
 
   constructor(
     private readonly cluster: Cluster,
@@ -69,7 +70,7 @@ export class Publisher {
     if (!this.#unsure) {
       if (this.placement.outdated) throw new TopicRecreated(topic);
       if (this.#predatesRestore) this.#endEpoch();
-      if (!this.#sequence && batch.some((one) => one.hashedFromCache)) {
+      if (!this.#topicChecked && batch.some((one) => one.hashedFromCache)) {
         await this.#checkTopicId(signal);
       }
     }
@@ -112,7 +113,7 @@ export class Publisher {
 
   /**
    * Publish names no topic id. A recreated topic, whose keys may belong in other partitions,
-   * rejects every sequence number except the first, so only the first batch needs this check.
+   * rejects every sequence number except the first, so an epoch needs this check only once.
    */
   async #checkTopicId(signal: AbortSignal): Promise<void> {
     const { cluster, topic, partition } = this;
@@ -123,6 +124,7 @@ export class Publisher {
       // Publish reports a permanent failure, such as a denial, in its own words.
       if (isTransient(asError(caught))) throw caught;
     }
+    this.#topicChecked = true;
   }
 
   async #recover(error: MillstreamError, signal: AbortSignal): Promise<void> {
@@ -147,5 +149,6 @@ export class Publisher {
     if (this.#identity) this.identities.retire(this.#identity);
     this.#identity = undefined;
     this.#sequence = 0;
+    this.#topicChecked = false;
   }
 }
