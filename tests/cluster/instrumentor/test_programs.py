@@ -30,6 +30,26 @@ import sys, millstream, millstream.logging
 [getattr(millstream, name) for name in millstream.__all__], millstream.logging.MillstreamHandler
 print([name for name in sys.modules if name.startswith(("opentelemetry", "wrapt"))])
 """
+TRANSACTION = """
+import os
+from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+from millstream.opentelemetry import MillstreamInstrumentor
+
+class Printer(SpanProcessor):
+    def on_end(self, span):
+        print(span.name.split()[0])
+
+(provider := TracerProvider()).add_span_processor(Printer())
+MillstreamInstrumentor().instrument(tracer_provider=provider)
+from millstream import Consumer, Producer
+
+name, options = os.environ["TOPIC"], {"bootstrap_servers": os.environ["SERVERS"]}
+with Consumer(name, group_id=name, enable_auto_commit=False, **options) as consumer:
+    with Producer(transactional_id=name, **options) as producer:
+        with producer.transaction(consumer) as records:
+            for record in records:
+                producer.send(name + ".out", record.value)
+"""
 TASKS = """
 import json, os
 from celery import Celery
@@ -90,6 +110,12 @@ def test_the_entry_point_loads_no_client_and_can_be_disabled(tmp_path, disabled,
 
 def test_the_sdk_alone_does_not_import_opentelemetry(tmp_path):
     assert output_of(WITHOUT, tmp_path) == "[]"
+
+
+def test_a_transaction_has_each_span_once_if_the_clients_are_imported_later(traced, tmp_path):
+    traced.send("a")
+    output = output_of(TRANSACTION, tmp_path, TOPIC=traced.topic, SERVERS=traced.servers)
+    assert sorted(output.split()) == ["poll", "process", "send"]
 
 
 @pytest.mark.full

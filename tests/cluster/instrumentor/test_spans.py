@@ -276,19 +276,60 @@ async def test_spans_in_a_topic_of_log_lines_create_no_further_ones(traced, dese
 # ---- transactions
 
 
-def test_tracing_a_poll_does_not_count_as_processing_it(traced):
-    traced.send("a", "b")
-    with (
-        traced.consumer(group_id=traced.topic, enable_auto_commit=False) as consumer,
-        traced.producer(transactional_id=traced.topic) as producer,
-    ):
-        records = consumer.consume(2, LIMIT_S)
-        assert consumer._transaction_offsets.activity.loop_count == 0
-        with producer.transaction(consumer):
+async def copy_in_a_transaction(traced, is_async, handle):
+    """Copy each record to the topic ``TOPIC.out``, and then pass it to ``handle``."""
+    reading, out = {"group_id": traced.topic, "enable_auto_commit": False}, f"{traced.topic}.out"
+    if is_async:
+        async with (
+            traced.consumer(AsyncConsumer, **reading) as consumer,
+            traced.producer(AsyncProducer, transactional_id=traced.topic) as producer,
+            producer.transaction(consumer) as records,
+        ):
             for record in records:
-                producer.send(f"{traced.topic}.out", record.value)
-                break
-        assert consumer.poll(LIMIT_S).value == b"b"
+                await producer.send(out, record.value)
+                if handle(record):
+                    break
+    else:
+        with (
+            traced.consumer(**reading) as consumer,
+            traced.producer(transactional_id=traced.topic) as producer,
+            producer.transaction(consumer) as records,
+        ):
+            for record in records:
+                producer.send(out, record.value)
+                if handle(record):
+                    break
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("breaks", [False, True])
+async def test_the_output_of_a_transaction_continues_the_trace_of_its_input(
+    traced, is_async, breaks
+):
+    sends, out = traced.send("a", "b"), f"{traced.topic}.out"
+    await copy_in_a_transaction(traced, is_async, lambda record: breaks and record.offset == 1)
+    spans = traced.spans("process")
+    outputs = sorted(traced.spans(f"send {out}"), key=lambda span: span.start_time)
+    assert (parent_ids(spans), errors(spans), current_id()) == (ids(sends), [None, None], 0)
+    assert parent_ids(outputs) == ids(spans)
+    [poll] = traced.spans("poll")
+    assert [link.context.span_id for link in poll.links] == ids(sends)
+    assert {record.headers[0] for record in traced.stored(2, out)} == set(map(traceparent, outputs))
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_an_exception_that_aborts_a_transaction_fails_its_record(traced, is_async):
+    traced.send("a", "b", "c")
+    with pytest.raises(KeyError):
+        await copy_in_a_transaction(traced, is_async, lambda record: {0: False}[record.offset])
+    assert (errors(traced.spans("process")), current_id()) == ([None, "KeyError"], 0)
+
+
+async def test_a_traced_transaction_aborts_if_records_were_not_taken(traced):
+    traced.send("a", "b")
+    with pytest.raises(millstream.InvalidTransactionStateError, match="not taken 1"):
+        await copy_in_a_transaction(traced, False, lambda _: True)
+    assert (errors(traced.spans("process")), current_id()) == ([None], 0)
 
 
 @pytest.mark.parametrize("is_async", [False, True])

@@ -6,6 +6,7 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
+from millstream._client.untraced import untraced
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord, Headers
 from millstream.opentelemetry import _loops, _spans
 from millstream.opentelemetry._headers import producer_of
@@ -31,8 +32,7 @@ def _of_record(record: ConsumerRecord) -> list[_Polled]:
 
 def _of_records(records: list[ConsumerRecord]) -> list[_Polled]:
     by_place: dict[tuple[str, int], list[ConsumerRecord]] = {}
-    # A transaction would take a loop over the list itself for the application's progress.
-    for record in list.__iter__(records):
+    for record in records:
         by_place.setdefault(record[:2], []).append(record)
     return [
         _Polled(*place, len(own), (one.headers for one in own), (one.value for one in own))
@@ -50,7 +50,7 @@ def _of_batch(batch: ConsumerBatch) -> list[_Polled]:
 
 
 def _of_batches(batches: list[ConsumerBatch]) -> list[_Polled]:
-    return list(chain.from_iterable(map(_of_batch, list.__iter__(batches))))
+    return list(chain.from_iterable(map(_of_batch, batches)))
 
 
 def _of_arrow(batch: Any) -> list[_Polled]:
@@ -92,6 +92,7 @@ def _report_error(consumer: Any, start_ns: int, error: Exception) -> None:
 
 def _poll(poll: Function, describe: _Describe) -> Function:
     def wrapper(self: Any, *arguments: Any, **options: Any) -> Any:
+        untraced(self._client)  # A blocking method may call this asyncio client's wrapped one.
         if not is_traced(self):
             return poll(self, *arguments, **options)
         _loops.end_left_loops(self)
@@ -154,6 +155,7 @@ _POLLS: dict[str, _Describe] = {
     "consume_batch": _of_batch,
     "consume_batches": _of_batches,
     "consume_arrow": _of_arrow,
+    "_begin_block": _of_records,  # The poll of a transaction.
 }
 
 WRAPPERS: Wrappers = {

@@ -22,6 +22,7 @@ from millstream.opentelemetry import _spans
 _WRAPPERS = {
     "millstream._producer.sync_producer": "_producers",
     "millstream._producer.async_producer": "_producers",
+    "millstream._producer.process_loops": "_producers",
     "millstream._consumer.sync_consumer": "_consumers",
     "millstream._consumer.async_consumer": "_consumers",
     "millstream._consumer.blocking_runner": "_attempts",

@@ -6,6 +6,7 @@ record therefore stays open until the ``with`` block exits, or the program reads
 
 import time
 from collections.abc import AsyncGenerator, Iterator
+from contextlib import contextmanager
 from typing import Any, Self
 from weakref import WeakKeyDictionary
 
@@ -21,18 +22,18 @@ from millstream.opentelemetry._processing import LoopContext, start_processing
 class _Pass:
     """One pass of a loop. The span of its record is current until the loop is left."""
 
-    def __init__(self, consumer: Any, record: ConsumerRecord) -> None:
+    def __init__(self, consumer: Any, record: ConsumerRecord, block: set[_Pass] | None) -> None:
         inner = start_processing(record, consumer._group_id)
         self._span: Span | None = trace.get_current_span(inner)
         self._context = LoopContext(inner)
         self.left_ns: int | None = None
-        self._block = _blocks.get(consumer, set())
-        self._block.add(self)
-        self._is_in_block = consumer in _blocks
+        self._block = block
+        if block is not None:
+            block.add(self)
 
     def leave(self) -> None:
         """Restore the context. Within a ``with`` block, an exception may still fail the span."""
-        if self._is_in_block:
+        if self._block is not None:
             self.left_ns = time.time_ns()
             self._context.leave()
         else:
@@ -43,7 +44,8 @@ class _Pass:
         span, self._span = self._span, None
         if span is None:
             return
-        self._block.discard(self)
+        if self._block is not None:
+            self._block.discard(self)
         self._context.leave()
         if isinstance(error, Exception):
             _spans.set_raised(span, error)
@@ -61,8 +63,13 @@ def enter_block(consumer: Any) -> None:
 
 
 def exit_block(consumer: Any, error: BaseException | None) -> None:
-    """End the open spans. With concurrent loops, it is unknown which record has caused an error."""
-    passes = list(_blocks.pop(consumer, ()))
+    """End the open spans of the consumer's loops."""
+    _end_block(_blocks.pop(consumer, set()), error)
+
+
+def _end_block(block: set[_Pass], error: BaseException | None) -> None:
+    """With concurrent loops, it is unknown which record has caused an error, so none fails."""
+    passes = list(block)
     for one in passes:
         one.end(error if len(passes) == 1 else None)
 
@@ -84,14 +91,35 @@ def report_undeserialized(consumer: Any, error: Exception) -> None:
 
 
 def traced_records(consumer: Any, records: Iterator[ConsumerRecord]) -> Iterator[ConsumerRecord]:
-    """Yield each record with its span as the current one."""
+    """Trace a loop over a consumer."""
     end_left_loops(consumer)
+    return _in_passes(consumer, records, _blocks.get(consumer))
+
+
+@contextmanager
+def traced_input(
+    consumer: Any, records: Iterator[ConsumerRecord]
+) -> Iterator[Iterator[ConsumerRecord]]:
+    """Trace the records of a transaction's block. An exception fails the current one's span."""
+    block: set[_Pass] = set()
+    try:
+        yield _in_passes(consumer, records, block)
+    except BaseException as error:
+        _end_block(block, error)
+        raise
+    _end_block(block, None)
+
+
+def _in_passes(
+    consumer: Any, records: Iterator[ConsumerRecord], block: set[_Pass] | None
+) -> Iterator[ConsumerRecord]:
+    """Yield each record with its span as the current one."""
     try:
         for record in records:
             if not _spans.is_traced(consumer):
                 yield record
                 continue
-            current = _Pass(consumer, record)
+            current = _Pass(consumer, record, block)
             try:
                 yield record
             except GeneratorExit:
@@ -124,7 +152,7 @@ class AsyncTracedRecords:
             report_undeserialized(self._consumer, error)
             raise
         if _spans.is_traced(self._consumer):
-            self._current = _Pass(self._consumer, record)
+            self._current = _Pass(self._consumer, record, _blocks.get(self._consumer))
         return record
 
     async def aclose(self) -> None:

@@ -1,11 +1,12 @@
-"""Gives each send a span that ends with its delivery, and traces the handlers of ``process``.
+"""Gives each send a span that ends with its delivery, and traces the input of transactions.
 
 A record whose headers already name a span stays in that trace, as when a program forwards it.
 """
 
-from collections.abc import Iterator, Sized
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator, Sized
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
 from typing import Any
+from weakref import WeakSet
 
 from opentelemetry import context, trace
 from opentelemetry.trace import Span
@@ -20,6 +21,7 @@ from millstream._producer.record_input import as_headers, check_details
 from millstream._typed.topic import Topic, topic_name
 from millstream.opentelemetry import _spans
 from millstream.opentelemetry._headers import extract, headers_of, merge, producer_of, span_in
+from millstream.opentelemetry._loops import traced_input
 from millstream.opentelemetry._processing import processing
 from millstream.opentelemetry._spans import Function, Wrappers, is_traced
 from millstream.record.columns import RecordHeaders
@@ -247,18 +249,63 @@ def _process_loop(run: Function, wrap_handler: Function) -> Function:
     return wrapper
 
 
+# The consumers that ``process`` is reading. Their records get spans from its wrapped handlers.
+_in_process: WeakSet[Any] = WeakSet()
+
+
+def _raw_records(raw_records: Function) -> Function:
+    @contextmanager
+    def wrapper(consumer: Any) -> Iterator[Any]:
+        _in_process.add(consumer)
+        try:
+            with raw_records(consumer) as deserialize:
+                yield deserialize
+        finally:
+            _in_process.discard(consumer)
+
+    return wrapper
+
+
+def _input_of(consumer: Any, records: Iterator[ConsumerRecord]) -> AbstractContextManager[Any]:
+    if consumer is None or consumer in _in_process:
+        return nullcontext(records)
+    return traced_input(consumer, records)
+
+
+def _transaction(transaction: Function) -> Function:
+    @contextmanager
+    def wrapper(self: Any, consumer: Any = None, **options: Any) -> Iterator[Any]:
+        with transaction(self, consumer, **options) as records, _input_of(consumer, records) as own:
+            yield own
+
+    return wrapper
+
+
+def _async_transaction(transaction: Function) -> Function:
+    @asynccontextmanager
+    async def wrapper(self: Any, consumer: Any = None, **options: Any) -> AsyncIterator[Any]:
+        async with transaction(self, consumer, **options) as records:
+            with _input_of(consumer, records) as own:
+                yield own
+
+    return wrapper
+
+
 # The logging handler calls ``Producer._send_many``, which must remain unwrapped.
 WRAPPERS: Wrappers = {
+    "millstream._producer.process_loops": {"_raw_records": _raw_records},
     "millstream._producer.sync_producer": {
         "Producer.send": _send,
         "Producer.produce": _produce,
         "Producer.send_many": _send_many,
+        "Producer.transaction": _transaction,
         "run_blocking": lambda run: _process_loop(run, _handler),
     },
     "millstream._producer.async_producer": {
         "AsyncProducer.send": _async_send,
         "AsyncProducer.send_nowait": _send,
         "AsyncProducer.send_many": _async_send_many,
+        "AsyncProducer.transaction": _async_transaction,
         "run_async": lambda run: _process_loop(run, _async_handler),
     },
 }
