@@ -2,14 +2,12 @@
 
 import asyncio
 from collections import defaultdict
-from contextlib import suppress
 
 from millstream._client.async_client import AsyncClient, OpenChannel
 from millstream._client.config import RECORD_BYTES_MAX, common_settings
 from millstream._client.dead_letter_topics import is_prepared, prepare_dead_letter_topic
 from millstream._client.untraced import untraced
 from millstream._consumer.processor import DeadLetter
-from millstream._errors import MillstreamError
 from millstream._producer.async_producer import AsyncProducer
 
 # The part of a gRPC message that a producer reserves for the request around a record.
@@ -66,6 +64,8 @@ class DeadLetterWriter:
                 RECORD_BYTES_MAX, config.message_max_bytes - _REQUEST_OVERHEAD_BYTES
             ),
         )
+        # An abandoned dead letter is no failure, because its original is not committed.
+        producer._core.unreported.is_enabled = False
         # A dead letter keeps the trace context of its original.
         return untraced(producer)
 
@@ -73,5 +73,4 @@ class DeadLetterWriter:
         """Disconnect, without waiting for unacknowledged dead letters."""
         producer, self._producer = self._producer, None
         if producer is not None:
-            with suppress(MillstreamError):  # The offsets of their originals are not committed.
-                await producer.close(0)
+            await producer.close(0)

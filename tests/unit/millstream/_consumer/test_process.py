@@ -27,7 +27,7 @@ from millstream import (
     UnavailableError,
     UnsupportedError,
 )
-from millstream._consumer import process_session
+from millstream._consumer import dead_letter_writer, process_session
 from millstream._consumer.dead_letter_writer import DeadLetterWriter
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
@@ -505,6 +505,32 @@ def test_an_exit_of_the_handler_is_no_attempt(orders, error):
         consumer.process(handle, dead_letters=True, max_attempts=1)
     consumer.close()
     assert orders.committed() == 1
+
+
+async def test_a_cancellation_abandons_a_dead_letter_without_an_error(orders, monkeypatch, caplog):
+    is_buffered = asyncio.Event()
+
+    async def buffer(producer, *record):
+        await producer.send(*record)
+        is_buffered.set()
+        await asyncio.Event().wait()
+
+    def fail(_):
+        raise ValueError
+
+    settings = dead_letter_writer.common_settings
+    monkeypatch.setattr(
+        dead_letter_writer, "common_settings", lambda one: {**settings(one), "linger.ms": 60_000}
+    )
+    monkeypatch.setattr(dead_letter_writer.AsyncProducer, "send_and_wait", buffer)
+    orders.send("bad")
+    async with orders.consumer(AsyncConsumer) as consumer:
+        task = asyncio.create_task(consumer.process(fail, dead_letters=True, max_attempts=1))
+        await is_buffered.wait()
+        task.cancel()
+        await asyncio.wait([task])
+    assert not orders.committed()
+    assert "while closing the producer" not in caplog.text
 
 
 @pytest.mark.parametrize("reaction", ["none", "return", "raise"])
