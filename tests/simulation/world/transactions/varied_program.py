@@ -21,7 +21,7 @@ from tests.simulation.world.transactions.ledger import Incarnation, Ledger, Tran
 from tests.simulation.world.transactions.sdk_program import Rollback, SdkProgram, offsets_after
 
 _PATIENCE_S = (0.005, 0.05, 0.3, None, None, None)
-_MISTAKE_SHARE = 0.15
+_MISTAKE_SHARE = 0.3
 _OVERSIZE_BYTES = 2 << 20
 
 
@@ -155,7 +155,7 @@ class VariedProgram(SdkProgram):
             else:
                 receipt = await producer.send(topic, value, write.key, None, partition)
                 self.process.spawn(self._note(write, receipt))
-        if self._errs(share / 2):
+        if self._errs(share / 4):
             await self._ignore_failed_send(producer, transaction)
         await asyncio.sleep(random.uniform(0, plan.work_s * share))
         if random.random() < 0.1 * share:
