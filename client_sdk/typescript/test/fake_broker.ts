@@ -64,6 +64,7 @@ export class FakeBroker {
   onPublish: (request: PublishRequest) => unknown = () => {};
   onSubscribe: (offset: bigint) => void = () => {};
   onWatch: () => void = () => {};
+  onDescribe: () => unknown = () => {};
   /** What it throws ends the session. */
   onSession: (request: SessionRequest["kind"]) => void = () => {};
   /** The number of queries in each ListOffsets request. */
@@ -136,7 +137,8 @@ export class FakeBroker {
         nodes: this.advertised && [{ nodeId: 1, roles: [NodeRole.BROKER], ...this.advertised }],
       }),
       watchCluster: ({ history }) => this.#watch(history),
-      describeTopics: () => {
+      describeTopics: async () => {
+        await this.onDescribe();
         const { topicId, keyPartitioner } = this;
         const partitions = Array.from({ length: this.partitions }, (_, partition) => ({
           partition,

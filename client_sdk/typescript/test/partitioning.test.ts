@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { crc32 } from "node:zlib";
 import { KeyPartitioner } from "@millstream/client/v1/metadata_service_pb";
 import { FakeBroker, refusal, topic } from "./fake_broker.js";
@@ -62,6 +62,33 @@ test("spreads a burst of keyless records in batches of 16 KiB", async (t) => {
   await producer.flush();
   const batches = fake.published.map((one) => `${one.partition}: ${one.records.length}`);
   assert.deepEqual(batches.sort(), ["0: 16", "1: 16", "2: 16"]);
+});
+
+/** Returns a producer that sent its last record to a topic of two partitions six seconds ago. */
+async function rested(t: TestContext) {
+  const fake = await FakeBroker.start(t);
+  fake.partitions = 2;
+  const producer = fake.producer();
+  await producer.send({ ...record, key: "a" });
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => now() + 6_000);
+  return { fake, producer };
+}
+
+test("maps the first key after a short rest with the partitions that were added", async (t) => {
+  const { fake, producer } = await rested(t);
+  fake.partitions = 7;
+  // No limit on the wait for the look-up may expire on a slow machine.
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const { partition } = await producer.send({ ...record, key: "a" });
+  t.mock.timers.reset();
+  assert.equal(partition, crc32("a") % 7);
+});
+
+test("sends after a short rest although the quorum is unavailable", async (t) => {
+  const { fake, producer } = await rested(t);
+  fake.onDescribe = () => new Promise(() => {});
+  assert.equal((await producer.send({ ...record, key: "a" })).partition, crc32("a") % 2);
 });
 
 test("follows the hash of a recreated topic that has accepted a keyless record", async (t) => {

@@ -24,6 +24,15 @@ const endings: [string, string, number, RegExp][] = [
   ["sends after its close", "await producer.close(); send('a');", 1, /is closed/],
   ["catches a failed send", "send('bad').catch(() => {});", 0, /^$/],
   ["catches a failed close", "send('bad'); await producer.close().catch(() => {});", 0, /^$/],
+  [
+    "exits after it has handled an aborted send",
+    `const abort = new AbortController();
+     const sent = producer.send({ topic: "${topic}", value: "a" }, { signal: abort.signal });
+     abort.abort();
+     await sent.catch(() => process.exit(0));`,
+    0,
+    /^$/,
+  ],
   ["ignores a send that succeeds", "send('a');", 0, /^$/],
   [
     "throws in a block whose producer fails too",
@@ -45,6 +54,28 @@ for (const [what, code, exitCode, stderr] of endings) {
     const outcome = await run(t, [join(folder, "app.mjs")]);
     assert.match(outcome.stderr, stderr);
     assert.equal(outcome.code, exitCode);
+  });
+}
+
+for (const [ending, warnings] of [
+  ["process.exit();", 1],
+  ["await consumer.close();", 1],
+  ["await consumer.commit(); process.exit();", 0],
+  ["throw new Error('own error');", 0],
+] as const) {
+  test(`a job that ends with ${ending} logs ${warnings} warnings of uncommitted records`, async (t) => {
+    const fake = await FakeBroker.start(t);
+    const folder = await project(t, {
+      "app.mjs": `
+        import { Consumer } from "@millstream/client";
+        const bootstrapServers = "127.0.0.1:${fake.port}";
+        const consumer = new Consumer({ bootstrapServers, topics: ["${topic}"], groupId: "jobs" });
+        console.log((await consumer.poll()).length);
+        ${ending}`,
+    });
+    const { stdout, stderr } = await run(t, [join(folder, "app.mjs")]);
+    assert.match(stdout, /3/);
+    assert.equal(stderr.match(/3 delivered records.*commit\(\)/g)?.length ?? 0, warnings);
   });
 }
 

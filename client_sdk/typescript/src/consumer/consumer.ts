@@ -1,6 +1,7 @@
 /** The consumer's public API. */
 
 import { setImmediate } from "node:timers/promises";
+import { setCheckAtExit } from "../client/at_exit.js";
 import { Cluster } from "../client/cluster.js";
 import { asError, MillstreamError, withFate } from "../client/error.js";
 import { RESTORED } from "../client/history.js";
@@ -62,6 +63,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord>, AsyncDisposable 
     this.#topics = new TopicWatch(this.#assignment, this.#closing.signal);
     this.#group = settings.groupId ? new Group(this.#assignment, this.#closing.signal) : undefined;
     this.#handover = new Handover(this.#assignment, this.#group);
+    setCheckAtExit(this.#warnAtExit, true);
   }
 
   /** Returns the next records, in order within each partition. Empty after a timeout or `close`. */
@@ -197,6 +199,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord>, AsyncDisposable 
       await abortable(this.#handover.finish(), this.#cluster.closed);
       this.#warnOfUncommitted();
     } finally {
+      setCheckAtExit(this.#warnAtExit, false);
       this.#assignment.loseAll();
       await this.#group?.close();
       this.#cluster.close();
@@ -204,11 +207,16 @@ export class Consumer implements AsyncIterable<ConsumerRecord>, AsyncDisposable 
     }
   }
 
+  // An open consumer keeps Node alive, so a job without `close` ends with `process.exit`.
+  readonly #warnAtExit = (exitCode: number): void => {
+    if (!exitCode) this.#warnOfUncommitted();
+  };
+
   #warnOfUncommitted(): void {
     const count = this.#assignment.readers.reduce((sum, one) => sum + one.uncommitted, 0);
     if (!this.#group || !count) return;
     this.#cluster.warnings.tell(
-      `the consumer closes with ${count === 1 ? "1 delivered record" : `up to ${count} delivered records`} ` +
+      `the consumer stops with ${count === 1 ? "1 delivered record" : `up to ${count} delivered records`} ` +
         "that it has not committed, which the group will receive again: " +
         "call commit() after processing records",
     );

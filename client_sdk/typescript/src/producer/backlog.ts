@@ -1,11 +1,11 @@
 /** The records that are pending or have failed unnoticed, and the bound on their memory. */
 
 import { setImmediate } from "node:timers/promises";
+import { setCheckAtExit } from "../client/at_exit.js";
 import { MillstreamError } from "../client/error.js";
 import { Condition } from "../client/waiting.js";
 import type { Warnings } from "../client/warnings.js";
 import { Delivery, type SendResult } from "./delivery.js";
-import { setFailsAtExit } from "./exit_check.js";
 import { Receipt } from "./receipt.js";
 import type { PreparedRecord } from "./record.js";
 import { UnreportedFailures } from "./unreported_failures.js";
@@ -93,15 +93,18 @@ export class Backlog {
   }
 
   #updateExitCheck(): void {
-    setFailsAtExit(this.#loss, this.#deliveries.size > 0 || !this.#failures.empty);
+    setCheckAtExit(this.#failAtExit, this.#deliveries.size > 0 || !this.#failures.empty);
   }
 
-  readonly #loss = (): Error => {
-    const message =
-      `the process exits before ${this.#deliveries.size} of its records were acknowledged: ` +
-      "await producer.close() first";
-    return (
-      this.#failures.summary ?? new MillstreamError("CLOSED", message, { indeterminate: true })
+  readonly #failAtExit = (): void => {
+    // An abort has already rejected its promise.
+    const pending = [...this.#deliveries].filter((one) => !one.aborted).length;
+    if (!pending && this.#failures.empty) return;
+    const message = `the process exits before ${pending} of its records were acknowledged: await producer.close() first`;
+    // As for an unhandled rejection. A logger that writes asynchronously would be too late.
+    console.error(
+      this.#failures.summary ?? new MillstreamError("CLOSED", message, { indeterminate: true }),
     );
+    process.exitCode ||= 1;
   };
 }

@@ -29,7 +29,7 @@ export class Delivery {
   /** True once its batch has a sequence number, after which the send cannot be cancelled. */
   numbered = false;
   aborted = false;
-  /** True if its key was mapped to a partition with metadata from before the send. */
+  /** True if its key may be mapped to a partition with metadata from before the send. */
   hashedFromCache = false;
   readonly #unlink: () => void;
 

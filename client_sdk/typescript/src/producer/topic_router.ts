@@ -14,6 +14,8 @@ import { type Placement, Publisher } from "./publisher.js";
 
 // After such a rest the number of partitions is too old to place a key by.
 const STALE_MS = 30_000;
+// After a shorter rest, records wait only this long for a look-up: brokers accept them without a quorum.
+const PATIENCE_MS = 1_000;
 
 export class TopicRouter implements Placement {
   topicId: Uint8Array = new Uint8Array();
@@ -47,21 +49,23 @@ export class TopicRouter implements Placement {
   add(delivery: Delivery): void {
     const topic = this.cluster.known(this.name);
     const ageMs = delivery.createdMs - this.#askedAtMs;
+    const { key, partition } = delivery.record;
+    delivery.hashedFromCache = !!topic && !!key && partition === undefined;
     if (
       this.#routing ||
       this.outdated ||
-      ageMs > STALE_MS ||
-      !topic?.partitions[delivery.record.partition ?? 0]
+      ageMs > REFRESH_MS ||
+      !topic?.partitions[partition ?? 0]
     ) {
       this.#waiting.push(delivery);
       void this.#routeWaiting();
       return;
     }
-    if (ageMs > REFRESH_MS) {
+    // Early and in the background, so that a busy producer never waits.
+    if (ageMs > REFRESH_MS / 2) {
       this.#askedAtMs = delivery.createdMs;
       this.cluster.refresh(this.name);
     }
-    delivery.hashedFromCache = !!delivery.record.key && delivery.record.partition === undefined;
     this.#route(topic, delivery);
   }
 
@@ -77,7 +81,7 @@ export class TopicRouter implements Placement {
     const { deliveryTimeoutMs } = this.settings;
     for (let oldest = this.#waiting[0]; oldest; oldest = this.#waiting[0]) {
       try {
-        const topic = await this.#lookUp(oldest.createdMs + deliveryTimeoutMs - performance.now());
+        const topic = await this.#lookUp(oldest);
         this.#askedAtMs = performance.now();
         await this.#follow(topic);
         for (const one of this.#waiting.splice(0)) this.#route(topic, one);
@@ -109,9 +113,18 @@ export class TopicRouter implements Placement {
     void this.#routeWaiting();
   };
 
-  #lookUp(timeoutMs: number): Promise<Topic> {
-    const { cluster, name } = this;
+  async #lookUp({ createdMs }: Delivery): Promise<Topic> {
+    const { cluster, name, settings } = this;
     const late = `topic ${name} could not be looked up within deliveryTimeoutMs`;
+    if (createdMs - this.#askedAtMs <= STALE_MS) {
+      const attempt = (signal: AbortSignal) => cluster.lookUp(name, signal);
+      const patienceMs = Math.min(PATIENCE_MS, settings.deliveryTimeoutMs / 10);
+      await within(patienceMs, late, cluster.closed, attempt).catch(() => {});
+      const topic = cluster.known(name);
+      if (topic && this.#waiting.every((one) => topic.partitions[one.record.partition ?? 0]))
+        return topic;
+    }
+    const timeoutMs = createdMs + settings.deliveryTimeoutMs - performance.now();
     return within(timeoutMs, late, cluster.closed, (signal) =>
       retry(
         signal,
