@@ -1,6 +1,7 @@
-"""Every SDK fails only the records that are too large, or that a mask rejects."""
+"""Every SDK fails only the records that are too large, or that a mask or a time limit rejects."""
 
 import itertools
+import time
 
 import grpc
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from millstream import Policy
 from tests.sdks.driver import record, values
 from tests.sdks.relay import Abort
+from tests.sdks.steps import HOUR_MS
 
 pytestmark = pytest.mark.slow
 AVRO = b"\0\0\0\0\1\x16bo@shop.org\x88\x0e"
@@ -78,7 +80,21 @@ def test_fails_only_the_records_that_are_too_large(stage, small_topic, places):
     check_only_rejected_records_fail(stage, small_topic, sent, linger_ms=200)
 
 
+# The other SDKs fail the neighbours as indeterminate if an earlier attempt may have stored them.
+@pytest.mark.full
+@pytest.mark.parametrize("language", ["java"], indirect=True)
 def test_stores_the_neighbours_of_a_large_record_once_when_calls_break(stage, relay, small_topic):
     break_some_calls(relay)
     sent = [LARGE if n in (0, 100) else b"%d" % n for n in range(201)]
     check_only_rejected_records_fail(stage, small_topic, sent, linger_ms=200)
+
+
+def test_fails_only_the_record_whose_timestamp_is_rejected(stage):
+    topic = stage.topic(configs={"message.timestamp.after.max.ms": "60000"})
+    now_ms = time.time_ns() // 1_000_000
+    driver = stage.driver().producer(linger_ms=60_000)
+    driver.send(
+        record(topic, b"%d" % n, timestamp_ms=now_ms + (n == 2) * HOUR_MS) for n in range(5)
+    )
+    assert ["error" in one for one in driver.flush()] == [n == 2 for n in range(5)]
+    assert values(driver.consumer(topic).read(4)) == [b"0", b"1", b"3", b"4"]

@@ -4,6 +4,7 @@ import enum
 
 from millstream._errors import (
     InvalidProducerEpochError,
+    InvalidRequestError,
     MillstreamError,
     OutOfOrderSequenceError,
     ProducerFencedError,
@@ -65,7 +66,7 @@ def outcome_of(
         return AttemptOutcome.RETRY if restore_possible else AttemptOutcome.FAIL
     if batch.attempts > retries_max:
         return AttemptOutcome.FAIL
-    if isinstance(error, RecordTooLargeError):
+    if isinstance(error, RecordTooLargeError | InvalidRequestError):  # One record may cause these.
         return AttemptOutcome.SPLIT if batch.count > 1 else AttemptOutcome.FAIL
     # With the same sequence a retry is safe even if the attempt may have been appended.
     if error.retriable or (idempotent and error.indeterminate):

@@ -214,13 +214,18 @@ async def test_a_new_leader_epoch_is_followed_without_gap() -> None:
             assert {record.leader_epoch for record in records} == {1, 2}
 
 
-@pytest.mark.parametrize(("policy", "first"), [("earliest", 10), ("latest", 20)])
-async def test_an_offset_out_of_range_follows_the_reset_policy(policy: str, first: int) -> None:
+@pytest.mark.parametrize(
+    ("policy", "position", "first"),
+    [("earliest", 3, 10), ("latest", 3, 10), ("earliest", 99, 10), ("latest", 99, 20)],
+)
+async def test_the_reset_policy_applies_beyond_the_log_end_and_not_before_its_start(
+    policy: str, position: int, first: int
+) -> None:
     async with cluster(1) as broker, consumer(broker, auto_offset_reset=policy) as reader:
         fill(broker)
         broker.log("logs").start = 10
         reader.assign([P0])
-        reader.seek(P0, 3)
+        reader.seek(P0, position)
         reading = asyncio.create_task(reader.getone())
         await until(lambda: len(asked(broker)) > 1)
         fill(broker, 1, 1)

@@ -130,6 +130,7 @@ def test_a_failing_listener_does_not_stop_unsubscribe_halfway(orders):
     orders.fill(10)
     with orders.consumer(listener=Failing()) as consumer:
         consumer.consume(4, LIMIT_S)
+        consumer.consume(2, LIMIT_S)
         with pytest.raises(KeyError):
             consumer.unsubscribe()
         assert orders.committed() == 4
@@ -234,6 +235,7 @@ def test_a_replay_continues_after_a_restart(orders, is_member, is_automatic, see
             assert len(consumer.consume(15, LIMIT_S)) == 15
             if not is_automatic:
                 consumer.commit()
+        consumer.consume(15, LIMIT_S)
     with orders.consumer(is_member) as consumer:
         assert offsets_of(consumer.consume(70, LIMIT_S)) == list(range(30, 100))
 

@@ -56,6 +56,7 @@ async def test_a_clean_rebalance_delivers_every_record_once() -> None:
                     if len(seen) >= total:
                         done.set()
                     await asyncio.sleep(0.002)
+                await reader.commit()
 
         async with asyncio.timeout(20):
             await asyncio.gather(member(None), member(12), member(None))
@@ -66,17 +67,17 @@ async def test_a_clean_rebalance_delivers_every_record_once() -> None:
         assert ends == {("logs", number): 200 for number in range(3)}
 
 
-async def test_iteration_in_a_group_hands_everything_on_at_close() -> None:
+async def test_a_break_leaves_only_its_own_record_to_the_next_member() -> None:
     async with cluster(1) as broker:
         fill(broker)
         seen = []
-        for stop in (3, 9, 20):
+        for stop in (3, 9, 19):
             async with consumer(broker, "logs", group_id="g") as reader:
                 async for record in reader:
-                    seen.append(record.offset)
-                    if len(seen) == stop:
+                    if record.offset == stop:
                         break
-        assert seen == list(range(20))
+                    seen.append(record.offset)
+        assert seen == list(range(19))
 
 
 async def test_a_record_in_hand_is_read_again_if_its_processing_failed() -> None:
@@ -312,9 +313,10 @@ async def test_unsubscribing_commits_and_leaves_and_allows_another_subscription(
         coordinator = broker.coordinator
         assert coordinator is not None
         async with consumer(broker, "logs", group_id="g") as reader:
-            await read(reader, 20)
+            for _ in range(20):
+                await reader.getone()
             await reader.unsubscribe()
-            assert coordinator.committed["logs", 0].offset == 20
+            assert coordinator.committed["logs", 0].offset == 19
             assert coordinator.members == {}
             reader.assign([P0])
             reader.seek(P0, 19)

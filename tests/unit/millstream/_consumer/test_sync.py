@@ -150,6 +150,7 @@ def test_groups_share_and_hand_on_without_loss_or_repeat(server: Server) -> None
                         if len(seen) >= total:
                             done.set()
                 time.sleep(0.002)
+            reader.commit()
 
     threads = [threading.Thread(target=member, args=(stop,)) for stop in (10, -1, -1)]
     for thread in threads:
@@ -208,6 +209,7 @@ def test_a_listener_may_commit_while_partitions_are_revoked(server: Server) -> N
 
         reader.subscribe("logs", listener=Listener())
         read(reader, 40)
+        assert reader.poll(0) is None
     assert revoked == [[P0, P1]]
     ends = {key: offset.offset for key, offset in server.coordinator.committed.items()}
     assert ends == {("logs", 0): 20, ("logs", 1): 20}
