@@ -101,6 +101,7 @@ function SettingDialog({
   const [value, setValue] = useState(entry.value);
   const [inherits, setInherits] = useState(false);
   const isDestructive = DESTRUCTIVE.test(key);
+  const movesKeys = key === "key.partitioner";
   const change = inherits ? { topic, unset: [key] } : { topic, set: { [key]: value.trim() } };
   const preview = useQuery({
     queryKey: ["retention", change],
@@ -118,7 +119,7 @@ function SettingDialog({
     <FormDialog
       title={`Change ${key}`}
       action="Save"
-      confirm={isDestructive ? topic : undefined}
+      confirm={isDestructive || movesKeys ? topic : undefined}
       submit={save}
       onClose={onClose}
     >
@@ -136,6 +137,12 @@ function SettingDialog({
           <input type="checkbox" checked={inherits} onChange={() => setInherits(!inherits)} />
           Remove this topic’s value, and use the cluster’s
         </label>
+      )}
+      {movesKeys && (
+        <Notice tone="warning">
+          Another hash sends most keys to other partitions, and stored records stay where they are.
+          Removing the topic’s value keeps its hash.
+        </Notice>
       )}
       {isDestructive && (
         <Notice tone="warning">
