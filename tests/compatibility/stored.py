@@ -13,13 +13,14 @@ from collections.abc import Iterator
 from typing import Any
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
+from millstream.record.key_hashes import TOPIC_PARTITIONERS
 
 PARTITIONS = 3
 GROUP = "readers"
 COMPACTED = "compacted"
 TOPICS = {
     "plain": {},
-    "lz4": {"retention.ms": "-1"},
+    "lz4": {"retention.ms": "-1", "key.partitioner": "crc32"},
     "zstd": {"segment.bytes": "1048576"},
     COMPACTED: {
         "cleanup.policy": "compact",
@@ -106,6 +107,17 @@ def _produce_retyped(admin: Admin, address: str) -> list[list[Any]]:
                     [at.partition, at.offset, *as_json(at.timestamp_ms, key, value, headers)]
                 )
     return sorted(rows)
+
+
+def check_keys_stay(address: str, stored: Stored) -> None:
+    """A producer with default settings would send each stored key to its partition again."""
+    with Admin(bootstrap_servers=address) as admin:
+        for topic in admin.describe_topics(["plain", "lz4"]):
+            partition_of = TOPIC_PARTITIONERS[topic.key_partitioner]
+            places = {(row[3], row[0]) for row in stored["topics"][topic.name] if row[3]}
+            assert places == {
+                (key, partition_of(base64.b64decode(key), PARTITIONS)) for key, _ in places
+            }
 
 
 def _commit_some(address: str) -> None:

@@ -19,7 +19,14 @@ from millstream import (
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.restored import wait_until_restored
 from tests.compatibility.release import NAMES, RELEASE_NAMES, stored_by, unpack
-from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
+from tests.compatibility.stored import (
+    COMPACTED,
+    GROUP,
+    check_keys_stay,
+    check_topic,
+    read_commits,
+    read_rest,
+)
 from tests.compatibility.stored_alerts import check_alerts
 from tests.compatibility.stored_archive import ARCHIVED_TOPIC, archive_settings, check_archive
 from tests.compatibility.stored_backups import check_backups_continue, check_erased
@@ -121,6 +128,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             check_topic(node.address, topic, rows)
             if not killed and not topic.endswith(COMPACTED):
                 assert read_by_kafka(node.kafka_bootstrap, topic, len(rows)) == rows
+        check_keys_stay(node.address, stored)
         commits = read_commits(node.address, GROUP)
         assert commits == {(topic, part): at for topic, part, at in stored["groups"][GROUP]}
         left = [
@@ -181,6 +189,7 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
             wait_until_restored(admin)
         for topic, rows in stored["topics"].items():
             check_topic(node.address, topic, rows)
+        check_keys_stay(node.address, stored)
         commits = read_commits(node.address, GROUP)
         assert commits == {(topic, part): at for topic, part, at in stored["groups"][GROUP]}
         check_security(node.address, stored["security"])
