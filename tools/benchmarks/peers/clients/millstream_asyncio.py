@@ -16,7 +16,11 @@ class Client(MillstreamClient):
     """``AsyncProducer`` and ``AsyncConsumer``."""
 
     def _producer(self, linger_ms: int) -> AsyncProducer:
-        return AsyncProducer(bootstrap_servers=self.connection["bootstrap"], linger_ms=linger_ms)
+        return AsyncProducer(
+            bootstrap_servers=self.connection["bootstrap"],
+            linger_ms=linger_ms,
+            partitioner="consistent_random",
+        )
 
     def _consumer(self, offset_reset: str) -> AsyncConsumer:
         bootstrap = self.connection["bootstrap"]

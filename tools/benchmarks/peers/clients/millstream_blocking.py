@@ -20,6 +20,7 @@ class Client(MillstreamClient):
         return Producer(
             bootstrap_servers=self.connection["bootstrap"],
             linger_ms=linger_ms,
+            partitioner="consistent_random",
             transactional_id=transactional_id,
         )
 
