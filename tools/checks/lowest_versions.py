@@ -22,6 +22,7 @@ _SDK, _SERVER = "tests/unit/millstream", "tests/unit/millstream_server"
 _TEST_CLIENTS = ("aiokafka[lz4,snappy,zstd]", "websockets")
 TESTS = (
     f"{_SDK}/record/test_compression.py",  # cramjam
+    f"{_SDK}/_producer/test_partitioner.py",  # murmurhash
     f"{_SDK}/transport/test_header_fields.py",  # hpack
     f"{_SDK}/_errors",  # googleapis-common-protos
     f"{_SDK}/_consumer/test_arrow.py",  # pyarrow, numpy

@@ -41,6 +41,7 @@ from millstream._producer.record_input import (
     sized,
 )
 from millstream.record.columns import RecordHeaders
+from millstream.record.key_hashes import Partitioner
 
 HeadersInput = Mapping[str, Any] | Iterable[tuple[str, Any]] | None
 # A batch, and the index of a record in it.
@@ -48,8 +49,10 @@ BatchSlot = tuple[Batch, int]
 
 # A draft's first grant. It is small, so that many idle partitions do not exhaust buffer.memory.
 _GRANT_BYTES = 16 * 1024
-# How many keys per topic are cached with their partition; the cache is then cleared.
+# How many keys per topic are cached with their partition.
 _CACHED_KEYS_MAX = 16_384
+# A full cache is cleared only after this many misses, so that unique keys rarely pay to fill it.
+_MISSES_MAX = 131_072
 # Longer keys are not cached, which limits the keys of a topic's cache to 8 MiB.
 _CACHED_KEY_BYTES_MAX = 512
 # How long to wait for another thread's append, which normally takes microseconds. A thread that
@@ -115,14 +118,27 @@ _CLOSED.end()
 class TopicLanes:
     """The lanes of one topic."""
 
-    __slots__ = ("_last_sticky", "_random", "by_key", "by_number", "queues", "sticky")
+    __slots__ = (
+        "_last_sticky",
+        "_random",
+        "by_key",
+        "by_number",
+        "misses",
+        "partitioner",
+        "queues",
+        "sticky",
+    )
 
     def __init__(self, queues: TopicQueues, random: Random) -> None:
         self.queues = queues
         self._random = random
         self.by_number: dict[int, PartitionLane] = {}
+        # None until the first key. The lanes are dropped when the topic's hash changes.
+        self.partitioner: Partitioner | None = None
         # The lanes of recently used keys.
         self.by_key: dict[bytes, PartitionLane] = {}
+        # How many keys were not found in ``by_key`` since it became full.
+        self.misses = 0
         # The lane for records without a key, until its batch is full or sent. If this is None, the
         # next such record chooses a lane.
         self.sticky: PartitionLane | None = None
@@ -515,15 +531,21 @@ class RecordIntake:
 
     def _lane_of_key(self, lanes: TopicLanes, key: bytes) -> PartitionLane:
         """Choose the partition of a key, and cache it."""
-        partition_of = partitioner_of(self._config.partitioner, lanes.queues.info)
+        partition_of = lanes.partitioner
+        if partition_of is None:
+            partition_of = partitioner_of(self._config.partitioner, lanes.queues.info)
+            lanes.partitioner = partition_of
         number = partition_of(key, len(lanes.queues.partitions))
         if number is None:
             return lanes.sticky or lanes.choose_sticky()
-        if len(key) > _CACHED_KEY_BYTES_MAX:
-            return lanes.lane(number)
+        lane = lanes.by_number.get(number) or lanes.lane(number)
         if len(lanes.by_key) >= _CACHED_KEYS_MAX:
-            lanes.by_key.clear()
-        lane = lanes.by_key[key] = lanes.lane(number)
+            lanes.misses += 1
+            if lanes.misses >= _MISSES_MAX:
+                lanes.by_key.clear()
+                lanes.misses = 0
+        elif len(key) <= _CACHED_KEY_BYTES_MAX:
+            lanes.by_key[key] = lane
         return lane
 
     def _too_large(self, size: int) -> RecordTooLargeError:

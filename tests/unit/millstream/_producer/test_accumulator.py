@@ -234,3 +234,18 @@ def test_the_cache_of_partitions_keeps_no_large_keys() -> None:
         _append(world.accumulator, b"x", key)
     assert _sent_values(world) == [b"x", b"x"]
     assert list(world.accumulator.intake._topics["t"].by_key) == [b"small"]
+
+
+def test_a_full_cache_of_partitions_takes_new_keys_after_enough_misses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("millstream._producer.intake._CACHED_KEYS_MAX", 2)
+    monkeypatch.setattr("millstream._producer.intake._MISSES_MAX", 3)
+    world = ProduceWorld()
+    for key in (b"a", b"b", b"c", b"c"):
+        _append(world.accumulator, b"x", key)
+    by_key = world.accumulator.intake._topics["t"].by_key
+    assert list(by_key) == [b"a", b"b"]
+    for key in (b"c", b"c"):
+        _append(world.accumulator, b"x", key)
+    assert list(by_key) == [b"c"]

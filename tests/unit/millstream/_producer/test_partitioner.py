@@ -26,6 +26,11 @@ def test_only_an_explicit_partitioner_overrides_that_of_the_topic(of_topic, expe
     assert partitioner_of("murmur2_random", topic) is murmur2_random
 
 
+def test_a_topic_with_murmur2_has_a_key_where_kafka_has_it() -> None:
+    topic = topic_from_proto(pb.Topic(name="logs", key_partitioner=pb.KEY_PARTITIONER_MURMUR2))
+    assert partitioner_of(DEFAULT, topic)(b"kafka", 1000) == (0xD067CF64 & 0x7FFFFFFF) % 1000
+
+
 def test_a_key_is_not_put_anywhere_when_the_hash_of_the_topic_is_unknown() -> None:
     newer = topic_from_proto(pb.Topic.FromString(b"\x0a\x04logs\x30\x63"))
     assert newer.key_partitioner == 99

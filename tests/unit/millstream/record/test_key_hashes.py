@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given, strategies
 from kafka.partitioner.default import murmur2
 
+from millstream.record import key_hashes
 from millstream.record.key_hashes import consistent_random, murmur2_random
 from tests.sdks import vectors
 from tests.sdks.driver import decoded
@@ -28,6 +29,11 @@ def test_murmur2_is_javas_without_the_sign_bit(key: bytes, signed_hash: int) -> 
 @given(strategies.binary(max_size=70), strategies.integers(1, 10_000))
 def test_murmur2_agrees_with_kafka_python(key: bytes, count: int) -> None:
     assert murmur2_random(key, count) == (murmur2(key) & 0x7FFFFFFF) % count
+    assert key_hashes._portable_murmur2(key, len(key), key_hashes._KAFKA_SEED) == murmur2(key)
+
+
+def test_the_library_exports_the_compiled_hash() -> None:
+    assert key_hashes._murmur2 is not key_hashes._portable_murmur2
 
 
 def test_crc32_is_the_standard_one() -> None:
