@@ -108,9 +108,9 @@ final class Batch {
     deliveries.forEach(delivery -> delivery.fail(outcome));
   }
 
-  /** Fails the futures that a crash has left incomplete. Their records may be stored. */
+  /** Fails the futures that a crash has left incomplete. */
   void failIncomplete(MillstreamException error) {
-    MillstreamException outcome = error.withIndeterminate(true);
+    MillstreamException outcome = error.withIndeterminate(sent);
     allDeliveries.forEach(delivery -> delivery.future.completeExceptionally(outcome));
   }
 }

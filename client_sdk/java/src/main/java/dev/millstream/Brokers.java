@@ -119,7 +119,7 @@ final class Brokers {
           onFailure.accept(error);
         };
     ClientCall<Q, A> wire = connection.channel().newCall(method, options);
-    var call = new Call<>(address, wire, method.getType(), answered, failed);
+    var call = new Call<>(loop, address, wire, method.getType(), answered, failed);
     if (isStream) {
       connection.streams().add(call);
     }

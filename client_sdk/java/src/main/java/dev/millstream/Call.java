@@ -13,6 +13,7 @@ final class Call<Q, A> extends ClientCall.Listener<A> {
   }
 
   final String address;
+  private final EventLoop loop;
   private final ClientCall<Q, A> call;
   private final MethodDescriptor.MethodType type;
   private final Callback<A> onAnswer;
@@ -20,11 +21,13 @@ final class Call<Q, A> extends ClientCall.Listener<A> {
   private boolean ended;
 
   Call(
+      EventLoop loop,
       String address,
       ClientCall<Q, A> call,
       MethodDescriptor.MethodType type,
       Callback<A> onAnswer,
       Callback<MillstreamException> onFailure) {
+    this.loop = loop;
     this.address = address;
     this.call = call;
     this.type = type;
@@ -71,7 +74,11 @@ final class Call<Q, A> extends ClientCall.Listener<A> {
   public void onMessage(A answer) {
     if (!ended) {
       ended = type.serverSendsOneMessage();
-      onAnswer.accept(answer);
+      try {
+        onAnswer.accept(answer);
+      } catch (Throwable cause) { // gRPC would swallow it, and leave the state half changed
+        loop.crash(cause);
+      }
     }
   }
 
@@ -79,7 +86,14 @@ final class Call<Q, A> extends ClientCall.Listener<A> {
   public void onClose(Status status, Metadata trailers) {
     if (!ended) {
       ended = true;
-      onFailure.accept(Errors.ofCall(address, status, trailers));
+      try {
+        if (status.getCause() instanceof Error error) {
+          throw error; // such as a lack of memory for the response
+        }
+        onFailure.accept(Errors.ofCall(address, status, trailers));
+      } catch (Throwable cause) {
+        loop.crash(cause);
+      }
     }
   }
 }

@@ -1,6 +1,7 @@
 package dev.millstream;
 
 import static java.util.Comparator.comparingLong;
+import static java.util.function.BinaryOperator.maxBy;
 
 import dev.millstream.v1.OffsetCommit;
 import dev.millstream.v1.OffsetCommitResult;
@@ -10,7 +11,6 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.function.BinaryOperator;
 import java.util.function.BooleanSupplier;
 
 /** The commits of a member: one under way at a time, and repeated until it is answered. */
@@ -48,18 +48,12 @@ final class Commits {
   /** Commits some records, and waits. Returns false if it had to leave some of them out. */
   boolean commitAndWait(List<Record> records) {
     Map<Progress, Record> last = new HashMap<>();
-    boolean complete = true;
-    for (Record record : records) {
-      Progress progress = record.origin().progress;
-      PartitionReader reader =
-          ownership.reader(new TopicPartition(record.topic(), record.partition()));
-      if (reader != null && reader.progress == progress && !progress.isOutdated(record)) {
-        last.merge(progress, record, BinaryOperator.maxBy(comparingLong(Record::offset)));
-      } else {
-        complete = false;
-      }
+    List<Record> current = records.stream().filter(this::isCurrent).toList();
+    for (Record record : current) {
+      last.merge(record.origin().progress, record, maxBy(comparingLong(Record::offset)));
     }
     last.forEach(Progress::commitThrough);
+    boolean complete = current.size() == records.size();
     // Other threads may keep adding commits, so this waits only for its own records.
     await(
         () ->
@@ -67,10 +61,20 @@ final class Commits {
                 .allMatch(one -> one.toCommit == null || one.isCommitted(last.get(one))));
     for (Progress progress : last.keySet()) {
       if (!progress.isCommitted(last.get(progress))) {
-        throw progress.commitError;
+        if (isCurrent(last.get(progress))) {
+          throw progress.commitError;
+        }
+        complete = false;
       }
     }
     return complete;
+  }
+
+  /** Returns false after a revocation, loss or seek of the record's partition. */
+  private boolean isCurrent(Record record) {
+    Progress progress = record.origin().progress;
+    var reader = ownership.reader(new TopicPartition(record.topic(), record.partition()));
+    return reader != null && reader.progress == progress && !progress.isOutdated(record);
   }
 
   private void await(BooleanSupplier answered) {

@@ -97,7 +97,7 @@ public final class Consumer implements AutoCloseable {
     ownership = new Ownership(config, brokers, cluster);
     session =
         config.inGroup() ? new GroupSession(config, brokers, cluster, topics, ownership) : null;
-    loop.start("millstream-consumer", this::advance, brokers::close);
+    loop.start("millstream-consumer", this::advance, brokers::close, () -> {});
   }
 
   /** Returns a builder with the default configuration. */
@@ -232,6 +232,7 @@ public final class Consumer implements AutoCloseable {
   /** Returns the assigned partitions. New partitions are added during a poll. */
   public Set<TopicPartition> assignment() {
     synchronized (loop) {
+      loop.checkNotCrashed();
       checkLease();
       return Ownership.names(ownership.inUse());
     }

@@ -4,6 +4,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -17,9 +18,11 @@ import java.util.function.BooleanSupplier;
 final class EventLoop implements Executor {
   static final long NEVER = Long.MAX_VALUE;
   private static final long ORIGIN_NS = System.nanoTime();
+  private static final long FULL_HEAP_PAUSE_NS = 100_000_000;
 
   private final BlockingQueue<Runnable> events = new LinkedBlockingQueue<>();
   private long wakeAtMs;
+  private Thread thread;
   private Runnable onStop;
   private volatile boolean stopped;
   // The error that has stopped a thread of the client, or null.
@@ -36,9 +39,10 @@ final class EventLoop implements Executor {
     }
   }
 
-  void start(String name, Runnable advance, Runnable whenStopped) {
+  /** After a crash, whenCrashed runs outside the monitor, then whenStopped. Both may repeat. */
+  void start(String name, Runnable advance, Runnable whenStopped, Runnable whenCrashed) {
     onStop = whenStopped;
-    Thread thread = new Thread(() -> run(advance), name);
+    thread = new Thread(() -> run(advance, whenCrashed), name);
     thread.setDaemon(true);
     thread.start();
   }
@@ -111,36 +115,57 @@ final class EventLoop implements Executor {
     }
   }
 
-  /** Stops the client, and fails its pending and later calls with this cause. */
+  /** Stops the client, and fails its calls with this cause. Needs no free memory. */
   synchronized void crash(Throwable cause) {
     if (!stopped) {
       crash = cause;
-      stop();
-      Warnings.always(stopReason().getMessage());
+      stopped = true;
+      notifyAll();
+      thread.interrupt();
     }
   }
 
-  private void run(Runnable advance) {
+  private void run(Runnable advance, Runnable onCrash) {
     try {
       while (!stopped) {
         Runnable first = events.poll(wakeAtMs - nowMs(), TimeUnit.MILLISECONDS);
         synchronized (this) {
-          if (stopped) {
-            return;
-          }
-          if (first != null) {
+          if (first != null && !stopped) {
             first.run();
           }
-          for (int left = events.size(); left > 0; left--) {
+          for (int left = events.size(); left > 0 && !stopped; left--) {
             events.remove().run();
           }
           wakeAtMs = NEVER;
-          advance.run();
+          if (!stopped) {
+            advance.run();
+          }
           notifyAll();
         }
       }
     } catch (Throwable cause) {
       crash(cause);
+    }
+    while (crash != null && !cleanUp(onCrash)) {
+      LockSupport.parkNanos(FULL_HEAP_PAUSE_NS);
+    }
+  }
+
+  /** Returns false if the heap is still full. */
+  private boolean cleanUp(Runnable onCrash) {
+    try {
+      synchronized (this) {
+        Thread.interrupted();
+        events.clear();
+      }
+      onCrash.run();
+      synchronized (this) {
+        onStop.run();
+      }
+      Warnings.always(stopReason().getMessage());
+      return true;
+    } catch (OutOfMemoryError again) {
+      return false;
     }
   }
 }

@@ -171,7 +171,7 @@ final class PartitionWriter {
     if (batch.records.isEmpty()) {
       buffer.finish(batches.remove(), completeFutures);
     } else {
-      buffer.complete(batch, completeFutures);
+      buffer.complete(completeFutures);
     }
   }
 

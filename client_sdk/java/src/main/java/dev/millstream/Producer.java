@@ -50,7 +50,7 @@ public final class Producer implements AutoCloseable {
     buffer = new SendBuffer(loop, config.bufferBytes);
     partitioner = new Partitioner(config, this::hasPendingRecords);
     exitHook = new ExitHook("millstream-exit", buffer::flushAtExit);
-    loop.start("millstream-producer", this::advance, this::stopped);
+    loop.start("millstream-producer", this::advance, this::stopped, buffer::failAfterCrash);
   }
 
   /** Returns a builder with the default configuration. */

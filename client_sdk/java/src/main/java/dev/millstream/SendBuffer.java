@@ -2,6 +2,7 @@ package dev.millstream;
 
 import java.util.ArrayDeque;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ExecutorService;
@@ -55,7 +56,6 @@ final class SendBuffer {
 
   void finish(Batch batch, Runnable completeFutures) {
     complete(
-        batch,
         () -> {
           synchronized (loop) {
             freeBytes += batch.memoryBytes;
@@ -69,14 +69,13 @@ final class SendBuffer {
   }
 
   /** Runs a task that completes some futures of a batch. */
-  void complete(Batch batch, Runnable task) {
+  void complete(Runnable task) {
     callbacks.execute(
         () -> {
           try {
             task.run();
           } catch (Throwable cause) { // not of a callback: its future keeps what it throws
             loop.crash(cause);
-            batch.failIncomplete(Errors.crashed(cause));
           }
         });
   }
@@ -113,6 +112,16 @@ final class SendBuffer {
         Warnings.always(error.getMessage());
       }
     }
+  }
+
+  /** Fails all futures on the calling thread, because the callbacks' thread may have failed. */
+  void failAfterCrash() {
+    List<Batch> all;
+    synchronized (loop) {
+      all = List.copyOf(batches);
+    }
+    MillstreamException error = loop.stopReason();
+    all.forEach(batch -> batch.failIncomplete(error));
   }
 
   void close() {

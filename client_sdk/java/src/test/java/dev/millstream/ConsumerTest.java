@@ -269,6 +269,32 @@ class ConsumerTest {
   }
 
   @Test
+  void leavesOutRecordsWhosePartitionIsLostDuringTheirCommit() throws InterruptedException {
+    try (var consumer = member().set("enable.auto.commit", false).build()) {
+      admitWithTwoRecords();
+      var records = consumer.poll(LONG);
+      var commit = inThread(() -> assertFalse(consumer.commit(records)));
+      next(SessionRequest::hasCommit).refuse("UNKNOWN_MEMBER", "NEVER");
+      commit.join();
+    }
+  }
+
+  @Test
+  void failsPollsWithTheErrorThatStoppedItsThread() {
+    var crash = new NoClassDefFoundError("in a log handler");
+    Logger logger = Logger.getLogger("dev.millstream");
+    logger.setFilter(
+        _ -> {
+          logger.setFilter(null);
+          throw crash;
+        });
+    var consumer = alone().topics("missing").build(); // which causes a warning
+    assertEquals(
+        crash, assertThrows(MillstreamException.class, () -> consumer.poll(LONG)).getCause());
+    assertEquals(crash, assertThrows(MillstreamException.class, consumer::close).getCause());
+  }
+
+  @Test
   void rejectsNamedRecordsWhileCommitsAreAutomatic() throws InterruptedException {
     try (var consumer = member().build()) {
       admit(HOUR_MS);
