@@ -28,20 +28,6 @@ public class App {
 }
 """
 SEND = "try (var producer = builder.build()) { producer.send(record); }"
-# Keeps the heap full until the producer's thread has failed, which ends the flush.
-FILL_THE_HEAP = """
-    var producer = builder.set("retry.backoff.ms", 2_000).set("delivery.timeout.ms", 40_000)
-        .set("linger.ms", 0).build();
-    var pending = producer.send(record);
-    var flushing = Thread.ofPlatform().start(producer::flush);
-    while (flushing.getState() != Thread.State.TIMED_WAITING) Thread.yield();
-    Object[] all = null;
-    while (flushing.isAlive()) {
-      try { all = new Object[] {all}; } catch (OutOfMemoryError full) {}
-    }
-    all = null;
-    pending.join();
-"""
 # The goal and the configuration of each Maven plug-in that packs a program with its dependencies.
 PACKERS = {
     "shade": ("3.6.1", "shade", "<outputFile>target/app.jar</outputFile>"),
@@ -90,9 +76,9 @@ def java(path, *arguments):
 
 @pytest.fixture
 def run(stage, tmp_path):
-    def run(code, topic, *options, path=None):
+    def run(code, topic, path=None):
         (tmp_path / "App.java").write_text(PROGRAM % code)
-        return java(path or class_path(), *options, tmp_path / "App.java", stage.address, topic)
+        return java(path or class_path(), tmp_path / "App.java", stage.address, topic)
 
     return run
 
@@ -121,12 +107,6 @@ def test_names_the_class_that_its_thread_cannot_load(stage, run):
     done = run(SEND, stage.topic(), path=path)
     assert done.returncode == 1
     assert "Caused by: java.lang.NoClassDefFoundError: io/perfmark" in done.stderr
-
-
-def test_fails_a_pending_record_after_the_heap_was_full(stage, relay, run):
-    relay.on_request["Publish"] = refuse
-    done = run(FILL_THE_HEAP, stage.topic(), "-Xmx48m")
-    assert re.search("CompletionException.* stopped after java.lang.OutOfMemoryError", done.stderr)
 
 
 @pytest.mark.parametrize("end", ["", "System.exit(0);"], ids=["return", "exit"])

@@ -4,7 +4,6 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -18,7 +17,7 @@ import java.util.function.BooleanSupplier;
 final class EventLoop implements Executor {
   static final long NEVER = Long.MAX_VALUE;
   private static final long ORIGIN_NS = System.nanoTime();
-  private static final long FULL_HEAP_PAUSE_NS = 100_000_000;
+  private static final long FULL_HEAP_PAUSE_MS = 100;
 
   private final BlockingQueue<Runnable> events = new LinkedBlockingQueue<>();
   private long wakeAtMs;
@@ -147,7 +146,16 @@ final class EventLoop implements Executor {
       crash(cause);
     }
     while (crash != null && !cleanUp(onCrash)) {
-      LockSupport.parkNanos(FULL_HEAP_PAUSE_NS);
+      pause();
+    }
+  }
+
+  /** Uses no other class, because loading one needs memory. */
+  private synchronized void pause() {
+    try {
+      wait(FULL_HEAP_PAUSE_MS);
+    } catch (InterruptedException | OutOfMemoryError early) {
+      // The next attempt only comes sooner.
     }
   }
 
