@@ -8,9 +8,11 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 from unittest.mock import patch
+from weakref import WeakKeyDictionary
 
 import structlog
 
+from millstream._client import process_exit
 from millstream._client.clock import Real
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.storage.model.errors import StorageError
@@ -227,8 +229,12 @@ def simulation(make: Callable[[], World]) -> Generator[World]:
     levels_before = {name: logging.getLogger(name).level for name in levels}
     _set_levels(levels)
     try:
-        # An iteration over a consumer reads this clock directly.
-        with patch.object(Real, "monotonic", staticmethod(world.loop.time)):
+        with (
+            # An iteration over a consumer reads this clock directly.
+            patch.object(Real, "monotonic", staticmethod(world.loop.time)),
+            # The clients of killed processes must not report anything when the real one exits.
+            patch.object(process_exit, "_clients", WeakKeyDictionary()),
+        ):
             yield world
     finally:
         world.close()
