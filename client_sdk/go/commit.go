@@ -75,8 +75,16 @@ func (c *Client) CommitRecords(ctx context.Context, records ...Record) error {
 	for p, end := range ends {
 		offsets = append(offsets, p.request(end))
 	}
-	return m.await(ctx, m.enqueue(offsets))
+	err := m.await(ctx, m.enqueue(offsets))
+	if own, ok := err.(*Error); ok && slices.Contains(revokedReasons, own.Reason) {
+		return nil
+	}
+	return err
 }
+
+// A commit fails for these reasons if the partition is taken from the member meanwhile: its session
+// has expired, an operator has reset the offset, or the topic was deleted.
+var revokedReasons = []string{"UNKNOWN_MEMBER", "FENCED_MEMBER_EPOCH", "INVALID_COMMIT_OFFSET", "UNKNOWN_TOPIC"}
 
 // request returns the offset to commit for a position, which is not below that of an earlier request.
 func (p *cursor) request(to position) offsetToCommit {

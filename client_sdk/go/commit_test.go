@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"time"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
@@ -80,6 +81,26 @@ func TestCommitRecordsIgnoresRecordsOfAnEarlierAssignment(t *testing.T) {
 	s.acceptFetch()
 	equal(t, s.CommitRecords(t.Context(), records...), nil)
 	s.close(t, t.Context())
+}
+
+func TestCommitRecordsIgnoresAPartitionThatIsLostDuringTheCommit(t *testing.T) {
+	s, records := startManualMember(t)
+	committed := inBackground(func() error { return s.CommitRecords(t.Context(), records...) })
+	equal(t, len(must(s.session.Recv()).GetCommit().Offsets), 1)
+	s.change(func(m *member) { m.sessionEnd = time.Now() })
+	s.consumer.wake.ring()
+	equal(t, <-committed, nil)
+}
+
+func TestCommitRecordsIgnoresAResetByAnOperatorButReportsADenial(t *testing.T) {
+	s, records := startManualMember(t)
+	commit := func(reason pb.ErrorReason) error {
+		committed := inBackground(func() error { return s.CommitRecords(t.Context(), records...) })
+		s.answerCommit(reason)
+		return <-committed
+	}
+	equal(t, commit(pb.ErrorReason_ERROR_REASON_INVALID_COMMIT_OFFSET), nil)
+	failsWith(t, commit(pb.ErrorReason_ERROR_REASON_PERMISSION_DENIED), "PERMISSION_DENIED")
 }
 
 func TestCommitRecordsIgnoresRecordsFromBeforeASeek(t *testing.T) {
