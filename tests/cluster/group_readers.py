@@ -15,7 +15,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from millstream import AsyncConsumer, Consumer, MillstreamError, Producer, TopicPartition
+from millstream import (
+    AsyncConsumer,
+    Consumer,
+    MillstreamError,
+    Producer,
+    TopicPartition,
+    UnknownMemberError,
+)
 from tests.waiting import wait_until
 
 _POLL_MS = 100
@@ -134,6 +141,8 @@ class Reader(threading.Thread):
             while not self.stopping.is_set():
                 self.ledger.note(self.name, consumer.getmany(timeout_ms=_POLL_MS))
                 self.owned = consumer.assignment()
+            with suppress(UnknownMemberError):  # It has just lost its partitions.
+                consumer.commit(asynchronous=True)
         self.owned = set()
 
     def _subscribe(self, consumer: Any) -> None:
@@ -171,6 +180,8 @@ class AsyncReader(Reader):
             while not self.stopping.is_set():
                 self.ledger.note(self.name, await consumer.getmany(timeout_ms=_POLL_MS))
                 self.owned = consumer.assignment()
+            with suppress(UnknownMemberError):
+                await consumer.commit(asynchronous=True)
         self.owned = set()
 
 
@@ -254,7 +265,6 @@ class Writer(threading.Thread):
 def main(address: str, group: str, topic: str, path: str, session_timeout_ms: str) -> None:
     """Read as a process, writing `topic partition offset value` lines, until Ctrl-C."""
     options = {**OPTIONS, "session_timeout_ms": int(session_timeout_ms)}
-    # The interrupt must pass through the consumer, which otherwise commits an unwritten record.
     with (
         suppress(KeyboardInterrupt),
         open(path, "w", buffering=1) as rows,
