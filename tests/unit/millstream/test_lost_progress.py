@@ -37,11 +37,12 @@ def test_an_exceeded_poll_interval_is_logged_and_named_in_the_history(cluster, c
 def test_skipping_deleted_records_is_logged(cluster, caplog):
     with member(cluster) as consumer:
         read(consumer, 1)
+        consumer.commit()
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         admin.delete_records({JOBS: 2})
     with member(cluster) as consumer:
         assert read(consumer, 1) == ["c"]
-    assert "jobs-0: offset 1 is below the log start 2; continuing at the earliest" in caplog.text
+    assert "jobs-0: the records at the offsets 1 to 1 were deleted" in caplog.text
 
 
 def test_auto_commit_replaces_a_committed_offset_beyond_the_log(cluster):
@@ -51,5 +52,6 @@ def test_auto_commit_replaces_a_committed_offset_beyond_the_log(cluster):
     tool.close()
     with member(cluster) as consumer:
         assert read(consumer, 3) == ["a", "b", "c"]
+        assert consumer.poll(0) is None
     with Consumer(bootstrap_servers=cluster.bootstrap_servers, group_id="g") as consumer:
         assert consumer.committed(JOBS) == 3

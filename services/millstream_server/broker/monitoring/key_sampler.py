@@ -77,7 +77,7 @@ class KeySampler:
         outdated = sorted(
             (samples[key].taken_ms if key in samples else -1, key[1], key)
             for key, (replica, _) in led.items()
-            if replica.state.high_watermark != (samples[key].end_offset if key in samples else 0)
+            if self._end_of(replica) != (samples[key].end_offset if key in samples else 0)
         )
         for *_, key in outdated:
             if self._paid_until_ms > clock.monotonic_ms() + _AHEAD_MS:
@@ -92,7 +92,7 @@ class KeySampler:
         ]
 
     async def _renew(self, replica: Replica, topic: TopicState) -> None:
-        log, end_offset = replica.log, replica.state.high_watermark
+        log, end_offset = replica.log, self._end_of(replica)
         offset = max(end_offset - _SAMPLED_RECORDS, log.local_start_offset, log.start_offset)
         found = _Keys([], 0, 0, 0)
         # Sealed records are not recent, and reading them would need a worker.
@@ -112,6 +112,9 @@ class KeySampler:
             found.appended_ms,
             misplaced_keys(topic, replica.state.number, found.keys),
         )
+
+    def _end_of(self, replica: Replica) -> int:
+        return self._replicas.reader.end_offset(replica, READ_UNCOMMITTED)
 
     def _charge(self, cost_ms: int) -> None:
         now_ms = self._context.clock.monotonic_ms()

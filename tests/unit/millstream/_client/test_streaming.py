@@ -71,5 +71,6 @@ async def test_a_group_member_works_with_the_channels_of_grpcio() -> None:
             broker, "logs", group_id="g", open_channel=grpc.aio.insecure_channel
         ) as reader:
             assert len(await reader.consume(total, 10)) == total
+            await reader.commit()
         assert broker.coordinator is not None
         assert sum(one.offset for one in broker.coordinator.committed.values()) == total
