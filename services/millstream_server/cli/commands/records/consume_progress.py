@@ -11,15 +11,15 @@ class EndOfLog:
     def __init__(
         self, ends: Mapping[PartitionId, int] | None, starts: Mapping[PartitionId, int]
     ) -> None:
-        """``ends`` is None to read forever. A partition that is not in ``starts`` starts at its end
-        offset."""
+        """``ends`` is None to read forever. A partition that is not in ``starts`` is unfinished
+        until its position is known, because only then has a group committed where it starts."""
         self._open: set[PartitionId] | None = None
         self._ends: Mapping[PartitionId, int] = ends or {}
         if ends is not None:
             self._open = {
                 partition_id
                 for partition_id, end in ends.items()
-                if starts.get(partition_id, end) < end
+                if partition_id not in starts or starts[partition_id] < end
             }
 
     @property

@@ -72,4 +72,18 @@ def test_a_member_stops_when_all_its_unread_records_were_deleted(servers, capsys
         admin.delete_records({TopicPartition("trimmed", 0): None})
     assert main(["consume", "trimmed", "-e", "-g", "slow", "-b", servers]) == 0
     assert capsys.readouterr().out == "a\n"
-    assert "offset 1 is below the log start 3" in caplog.text
+    assert "the offsets 1 to 2 were deleted" in caplog.text
+
+
+def test_a_group_that_starts_at_the_end_reads_what_arrives_between_its_runs(servers, capsys):
+    with Admin(bootstrap_servers=servers) as admin, Producer(bootstrap_servers=servers) as producer:
+        admin.create_topics([NewTopic("periodic", 2)])
+        producer.send_and_wait("periodic", "old", partition=0)
+        command = ["consume", "periodic", "-g", "cron", "-o", "end", "-e", "-b", servers]
+        assert main([*command, "--dry-run"]) == 0
+        assert not admin.list_group_offsets("cron")
+        assert main(command) == 0
+        for number in range(2):
+            producer.send_and_wait("periodic", "new", partition=number)
+    assert main(command) == 0
+    assert capsys.readouterr().out == "new\nnew\n"

@@ -121,8 +121,11 @@ def test_an_empty_log_is_at_its_end():
     assert EndOfLog({("t", 0): 3, ("t", 1): 0}, {("t", 0): 3, ("t", 1): 0}).is_reached()
 
 
-def test_a_partition_without_a_start_begins_at_its_end():
-    assert EndOfLog({("t", 0): 3}, {}).is_reached()
+def test_a_partition_without_a_start_is_unfinished_until_its_position_is_known():
+    end = EndOfLog({("t", 0): 0}, {})
+    assert not end.is_reached()
+    end.moved_to({("t", 0): 0})
+    assert end.is_reached()
 
 
 def test_reading_without_end_never_reaches_it():
