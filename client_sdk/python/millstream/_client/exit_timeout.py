@@ -5,4 +5,5 @@ _INTERRUPTED_S = 1.0
 
 def exit_timeout(error: BaseException | None) -> float | None:
     """Return a short timeout in seconds after Ctrl-C or cancellation, and otherwise None."""
-    return None if error is None or isinstance(error, Exception) else _INTERRUPTED_S
+    is_orderly = error is None or isinstance(error, Exception | SystemExit | GeneratorExit)
+    return None if is_orderly else _INTERRUPTED_S

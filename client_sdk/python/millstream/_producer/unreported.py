@@ -90,10 +90,14 @@ class UnreportedFailures:
         )
 
     def check(self, leaving: BaseException | None = None) -> None:
-        """Raise the result of ``take``, unless that would replace the exception ``leaving``."""
+        """Raise the result of ``take``, unless that would replace the exception ``leaving``.
+
+        ``sys.exit(0)`` and the close of a generator are no errors, and would hide the failure.
+        """
         if (error := self.take()) is None:
             return
-        if leaving is None:
+        is_success = isinstance(leaving, SystemExit) and leaving.code in (None, 0)
+        if leaving is None or is_success or isinstance(leaving, GeneratorExit):
             raise error
         # The application may catch its own exception, and then never sees the note.
         _log.error("while closing the producer: %s", error)

@@ -17,6 +17,7 @@ from millstream import (
     RecordTooLargeError,
     TimedOutError,
 )
+from millstream._client.exit_timeout import exit_timeout
 from millstream.compat import confluent
 from tests.fakes.broker import FakeCluster, Fault
 from tests.waiting import LIMIT_S, until, wait_until
@@ -162,6 +163,28 @@ def test_closing_adds_its_failure_to_an_exception_that_is_leaving(cluster, caplo
         raise KeyError
     assert "1 record failed" in raised.value.__notes__[0]
     assert "while closing the producer: CORRUPT_BATCH" in caplog.text
+
+
+@pytest.mark.parametrize("block", [lambda producer: producer, closing])
+@pytest.mark.parametrize("ending", [SystemExit(), SystemExit(0), GeneratorExit()], ids=repr)
+def test_a_successful_exit_does_not_hide_a_failure(cluster, block, ending):
+    with pytest.raises(CorruptBatchError), block(lingering(cluster)) as producer:  # noqa: PT012
+        producer.send("t")
+        raise ending
+
+
+@pytest.mark.parametrize(
+    ("ending", "waits"),
+    [
+        (SystemExit(0), True),
+        (SystemExit(1), True),
+        (GeneratorExit(), True),
+        (KeyboardInterrupt(), False),
+    ],
+    ids=repr,
+)
+def test_only_an_interrupt_limits_the_wait_at_the_end_of_a_block(ending, waits):
+    assert (exit_timeout(ending) is None) == waits
 
 
 async def test_an_async_close_in_a_finally_clause_keeps_the_exception(cluster):
