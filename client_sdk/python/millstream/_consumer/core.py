@@ -617,8 +617,8 @@ class ConsumerCore:
         if names := self.delivery.uncommitted():
             _offsets_log.warning(
                 "the consumer has stopped without committing the last records that it delivered "
-                "from %s, so group %r will receive them again; call commit() once they are "
-                "processed",
+                "from %s, so group %r will receive them again; call commit() after the last "
+                "record has succeeded, and not in a finally clause",
                 _describe(names),
                 self.config.group_id,
             )

@@ -62,7 +62,9 @@ class TransactionOffsets:
         it knew this consumer."""
         self.is_attached = True
         if self._has_uncommitted() and last_abort > self._first_poll:
-            self._conflict = "an earlier transaction was aborted without rewinding the consumer"
+            self._conflict = (
+                "an earlier abort has not rewound the consumer; poll again, to receive its records"
+            )
 
     def partition_ended(self, partition: FetchedPartition) -> None:
         """Note that the partition's next owner will read its uncommitted records again."""
