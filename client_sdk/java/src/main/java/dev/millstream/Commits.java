@@ -1,17 +1,14 @@
 package dev.millstream;
 
-import static java.util.Comparator.comparingLong;
-import static java.util.function.BinaryOperator.maxBy;
-
 import dev.millstream.v1.OffsetCommit;
 import dev.millstream.v1.OffsetCommitResult;
 import dev.millstream.v1.SessionCommitResult;
 import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.BooleanSupplier;
+import java.util.stream.Collectors;
 
 /** The commits of a member: one under way at a time, and repeated until it is answered. */
 final class Commits {
@@ -46,35 +43,29 @@ final class Commits {
   }
 
   /** Commits some records, and waits. Returns false if it had to leave some of them out. */
-  boolean commitAndWait(List<Record> records) {
-    Map<Progress, Record> last = new HashMap<>();
-    List<Record> current = records.stream().filter(this::isCurrent).toList();
-    for (Record record : current) {
-      last.merge(record.origin().progress, record, maxBy(comparingLong(Record::offset)));
-    }
-    last.forEach(Progress::commitThrough);
-    boolean complete = current.size() == records.size();
+  boolean commitAndWait(List<Origin> records) {
+    List<Origin> current = current(records);
+    current.forEach(one -> one.progress.commitThrough(one));
     // Other threads may keep adding commits, so this waits only for its own records.
     await(
         () ->
-            last.keySet().stream()
-                .allMatch(one -> one.toCommit == null || one.isCommitted(last.get(one))));
-    for (Progress progress : last.keySet()) {
-      if (!progress.isCommitted(last.get(progress))) {
-        if (isCurrent(last.get(progress))) {
-          throw progress.commitError;
-        }
-        complete = false;
+            current.stream()
+                .allMatch(one -> one.progress.toCommit == null || one.progress.isCommitted(one)));
+    for (Origin one : current(current)) {
+      if (!one.progress.isCommitted(one)) {
+        throw one.progress.commitError;
       }
     }
-    return complete;
+    return current.size() == records.size()
+        && current.stream().allMatch(one -> one.progress.isCommitted(one));
   }
 
-  /** Returns false after a revocation, loss or seek of the record's partition. */
-  private boolean isCurrent(Record record) {
-    Progress progress = record.origin().progress;
-    var reader = ownership.reader(new TopicPartition(record.topic(), record.partition()));
-    return reader != null && reader.progress == progress && !progress.isOutdated(record);
+  /** Omits the records from before a revocation, loss or seek of their partition. */
+  private List<Origin> current(List<Origin> records) {
+    var inUse = ownership.inUse().stream().map(one -> one.progress).collect(Collectors.toSet());
+    return records.stream()
+        .filter(one -> inUse.contains(one.progress) && !one.progress.isOutdated(one))
+        .toList();
   }
 
   private void await(BooleanSupplier answered) {

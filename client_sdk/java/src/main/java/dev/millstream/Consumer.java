@@ -185,17 +185,14 @@ public final class Consumer implements AutoCloseable {
    * @throws MillstreamException if the commit fails
    */
   public boolean commit(Collection<Record> records) {
-    List<Record> copy = List.copyOf(records);
-    if (copy.stream().anyMatch(record -> record.origin() == null)) {
-      throw new IllegalArgumentException("only records that a poll has returned can be committed");
-    }
+    List<Origin> origins = records.stream().map(Origin::of).toList();
     if (config.autoCommit) {
       throw ConfigKeys.invalid(
           "commit(records) needs enable.auto.commit=false, or the next poll would commit them all");
     }
     synchronized (loop) {
       checkMayCommit();
-      return session.commits.commitAndWait(copy);
+      return session.commits.commitAndWait(origins);
     }
   }
 

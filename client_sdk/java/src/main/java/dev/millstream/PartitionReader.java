@@ -108,7 +108,7 @@ final class PartitionReader {
     while (!buffer.isEmpty() && records.size() < config.pollRecords) {
       last = buffer.remove();
       bufferedBytes -= last.getSerializedSize() + RECORD_OVERHEAD_BYTES;
-      records.add(Record.of(name.topic(), last, progress.deliver(last.getLeaderEpoch())));
+      records.add(Record.of(name.topic(), last, progress));
     }
     if (last != null) {
       // What follows an empty buffer may be the end of a gap.
@@ -279,13 +279,13 @@ final class PartitionReader {
         });
   }
 
-  /** Continues at the log start offset if the position was deleted. Otherwise it is too high. */
+  /** Continues at the log start offset if the position was deleted, unless the policy is none. */
   private void outOfRange(MillstreamException cause) {
     listOffset(
         cluster.route(name),
         EARLIEST,
         start -> {
-          if (start <= nextOffset) {
+          if (start <= nextOffset || config.offsetReset.equals("none")) {
             reset(config.offsetReset, cause);
             return;
           }
@@ -392,10 +392,8 @@ final class PartitionReader {
 
   private void failed(MillstreamException error) {
     disconnect();
-    if (error.is("OFFSET_OUT_OF_RANGE") && !config.offsetReset.equals("none")) {
+    if (error.is("OFFSET_OUT_OF_RANGE")) {
       outOfRange(error);
-    } else if (error.is("OFFSET_OUT_OF_RANGE")) {
-      reset("none", error);
     } else if (error.isDenial()) {
       backoff.denied(error);
       denials.report(error);

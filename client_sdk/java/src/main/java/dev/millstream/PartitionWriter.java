@@ -177,7 +177,9 @@ final class PartitionWriter {
 
   private void failed(MillstreamException error) {
     Batch batch = batches.getFirst();
-    batch.inDoubt |= error.indeterminate();
+    if (error.indeterminate()) {
+      batch.doubt();
+    }
     boolean forgotten = error.is("UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE");
     if (forgotten && idRestores < cluster.restores()) {
       // A restored log that rejects the sequence does not hold the batch, whatever the old log did.
@@ -191,7 +193,8 @@ final class PartitionWriter {
       batch.inDoubt = false;
       nextEpoch();
       reject(batch, error.rejectedRecords(), error);
-    } else if (error.is("RECORD_TOO_LARGE", "REQUEST_TOO_LARGE") && batch.records.size() > 1) {
+    } else if (error.is("RECORD_TOO_LARGE", "REQUEST_TOO_LARGE", "INVALID_REQUEST")
+        && batch.records.size() > 1) {
       isolate(batch, error);
     } else if (forgotten && !batch.inDoubt) {
       // A batch in doubt fails instead: under another epoch it could be stored twice.
@@ -206,15 +209,26 @@ final class PartitionWriter {
   }
 
   /**
-   * Halves the request until the record that is too large fails alone. The epoch stays, so that the
-   * leader rejects the other records if an attempt has stored them before the limit was lowered.
+   * Halves the request until the record with the wrong size or timestamp fails alone. The leader
+   * validates a retry too, so an earlier attempt may have stored that record. If that attempt had
+   * others, the epoch stays, so that the leader rejects them. If it had none, the epoch changes, or
+   * the next record would pass for its retry.
    */
   private void isolate(Batch batch, MillstreamException error) {
     batch.divided = true;
     if (batch.part().size() > 1) {
       batch.partRecords = batch.part().size() / 2;
-    } else {
-      reject(batch, BitSet.valueOf(new long[] {1}), error);
+      return;
+    }
+    boolean sentAlone = batch.inDoubt && batch.firstInDoubt;
+    if (sentAlone && batch.othersInDoubt && error.is("INVALID_REQUEST")) {
+      giveUp(error); // no epoch is safe, because the timestamp may have expired between attempts
+      return;
+    }
+    reject(batch, BitSet.valueOf(new long[] {1}), error);
+    if (sentAlone && !batch.othersInDoubt) {
+      batch.inDoubt = false;
+      nextEpoch();
     }
   }
 
@@ -239,7 +253,7 @@ final class PartitionWriter {
   private void abandonCall() {
     if (Call.underWay(call)) {
       Call.cancel(call);
-      batches.getFirst().inDoubt = true;
+      batches.getFirst().doubt();
     }
   }
 

@@ -24,22 +24,22 @@ final class Progress {
   // The records up to this number were delivered before the position jumped.
   private long outdatedRecords;
 
-  /** Counts a record that a poll returns. */
-  Record.Origin deliver(int leaderEpoch) {
-    return new Record.Origin(this, ++deliveredRecords, leaderEpoch);
+  /** Counts a record that a poll returns, and returns its number. */
+  long countDelivery() {
+    return ++deliveredRecords;
   }
 
   long uncommittedRecords() {
     return deliveredRecords - committedRecords;
   }
 
-  boolean isCommitted(Record record) {
-    return record.origin().number <= committedRecords;
+  boolean isCommitted(Origin record) {
+    return record.number <= committedRecords;
   }
 
   /** Returns whether a commit of the record would undo a seek or a reset. */
-  boolean isOutdated(Record record) {
-    return record.origin().number <= outdatedRecords;
+  boolean isOutdated(Origin record) {
+    return record.number <= outdatedRecords;
   }
 
   void markProcessed() {
@@ -54,18 +54,16 @@ final class Progress {
   }
 
   /** Commits a record and all before it, unless a later one is committed or about to be. */
-  void commitThrough(Record record) {
-    Record.Origin origin = record.origin();
-    if (isCommitted(record) || toCommit != null && toCommit.records() >= origin.number) {
+  void commitThrough(Origin record) {
+    if (isCommitted(record) || toCommit != null && toCommit.records() >= record.number) {
       return;
     }
     // After the last record, the position may have passed a gap.
-    boolean isLast = origin.number == deliveredRecords;
-    Mark mark = isLast ? polled : new Mark(record.offset() + 1, origin.leaderEpoch);
-    toCommit = new Commit(mark, seeks, origin.number);
-    if (origin.number >= processedRecords) {
+    Mark mark = record.number == deliveredRecords ? polled : record.next;
+    toCommit = new Commit(mark, seeks, record.number);
+    if (record.number >= processedRecords) {
       processed = mark;
-      processedRecords = origin.number;
+      processedRecords = record.number;
     }
   }
 

@@ -17,7 +17,6 @@ import java.util.List;
  * @param key may be null
  * @param value may be null
  * @param headers in the order in which they were sent
- * @param origin lets the consumer that returned the record commit it; null in other records
  */
 public record Record(
     String topic,
@@ -26,21 +25,7 @@ public record Record(
     long timestampMs,
     byte[] key,
     byte[] value,
-    List<Header> headers,
-    Origin origin) {
-  /** Identifies the assignment of the partition during which a record was read. */
-  public static final class Origin {
-    final Progress progress;
-    final long number;
-    final int leaderEpoch;
-
-    Origin(Progress progress, long number, int leaderEpoch) {
-      this.progress = progress;
-      this.number = number;
-      this.leaderEpoch = leaderEpoch;
-    }
-  }
-
+    List<Header> headers) {
   /** Returns the key decoded as UTF-8, or null. */
   public String keyText() {
     return key == null ? null : new String(key, UTF_8);
@@ -51,7 +36,7 @@ public record Record(
     return value == null ? null : new String(value, UTF_8);
   }
 
-  static Record of(String topic, SubscribedRecord wire, Origin origin) {
+  static Record of(String topic, SubscribedRecord wire, Progress progress) {
     List<Header> headers = new ArrayList<>();
     for (var one : wire.getHeadersList()) {
       headers.add(new Header(one.getName(), one.hasValue() ? one.getValue().toByteArray() : null));
@@ -63,7 +48,6 @@ public record Record(
         wire.getTimestampMs(),
         wire.hasKey() ? wire.getKey().toByteArray() : null,
         wire.hasValue() ? wire.getValue().toByteArray() : null,
-        List.copyOf(headers),
-        origin);
+        new Origin(List.copyOf(headers), progress, wire));
   }
 }

@@ -107,9 +107,12 @@ final class SendBuffer {
           int count = earlier.stream().mapToInt(batch -> batch.records.size()).sum();
           Warnings.always("records that were not acknowledged before the exit: " + count);
         }
-        failures.throwFirst();
       } catch (MillstreamException error) {
         Warnings.always(error.getMessage());
+      }
+      // It stays unreported, because the program may still flush, and then commit its input.
+      if (failures.first() instanceof MillstreamException first) {
+        Warnings.always(first.getMessage());
       }
     }
   }

@@ -37,13 +37,21 @@ final class UnreportedFailures {
 
   /** Throws the first failure, if there is one, and forgets all. */
   synchronized void throwFirst() {
+    MillstreamException first = first();
+    failures.clear();
+    if (first != null) {
+      throw first;
+    }
+  }
+
+  /** Returns the first failure, with the number of failed records in its message, or null. */
+  synchronized MillstreamException first() {
     if (failures.isEmpty()) {
-      return;
+      return null;
     }
     long count = failures.stream().mapToLong(failure -> failure.records).sum();
     MillstreamException first = failures.getFirst().error;
-    failures.clear();
     String summary = count == 1 ? "1 record failed: " : count + " records failed, the first with: ";
-    throw first.withMessage(summary + first.getMessage());
+    return first.withMessage(summary + first.getMessage());
   }
 }

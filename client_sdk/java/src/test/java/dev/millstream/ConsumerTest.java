@@ -248,6 +248,16 @@ class ConsumerTest {
   }
 
   @Test
+  void doesNotCommitAnEqualRecordThatTheProgramHasConstructed() throws InterruptedException {
+    try (var consumer = member().set("enable.auto.commit", false).build()) {
+      admitWithTwoRecords();
+      var constructed = new Record("orders", 0, 0, 0, null, null, List.of());
+      assertEquals(constructed, consumer.poll(LONG).getFirst());
+      assertThrows(IllegalArgumentException.class, () -> consumer.commit(List.of(constructed)));
+    }
+  }
+
+  @Test
   void leavesOutRecordsFromBeforeARevocationOrASeek() throws InterruptedException {
     try (var consumer = member().set("enable.auto.commit", false).build()) {
       var session = admitWithTwoRecords();

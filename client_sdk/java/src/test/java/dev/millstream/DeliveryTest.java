@@ -104,6 +104,13 @@ class DeliveryTest {
   }
 
   @Test
+  void flushDuringTheExitStillThrowsAFailureThatTheExitHookHasLogged() {
+    delivery.fail(error("large"));
+    buffer.flushAtExit();
+    assertEquals("1 record failed: large", flush());
+  }
+
+  @Test
   void flushCountsMoreFailuresThanItKeeps() {
     List<Delivery> all = Stream.generate(() -> new Delivery(buffer)).limit(3_000).toList();
     IntStream.range(0, all.size()).forEach(index -> all.get(index).fail(error(index)));

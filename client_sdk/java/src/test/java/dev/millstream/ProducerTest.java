@@ -18,6 +18,8 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 @Timeout(60)
 class ProducerTest {
@@ -164,17 +166,18 @@ class ProducerTest {
     return futures;
   }
 
-  @Test
-  void isolatesLargeRecordsWithoutGapsInTheSequence() throws InterruptedException {
+  @ParameterizedTest
+  @ValueSource(strings = {"RECORD_TOO_LARGE", "INVALID_REQUEST"})
+  void isolatesBadRecordsWithoutGapsInTheSequence(String reason) throws InterruptedException {
     try (var producer = builder().set("linger.ms", 100_000).build()) {
-      var futures = sendBatch(producer, "large", "1", "2", "large", "large", "3", "4");
+      var futures = sendBatch(producer, "bad", "1", "2", "bad", "bad", "3", "4");
       broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
       List<String> stored = new ArrayList<>();
       while (!stored.contains("4")) {
         var asked = broker.publishes.take();
         assertEquals(stored.size(), asked.request().getBaseSequence());
-        if (values(asked.request()).contains("large")) {
-          asked.refuse("RECORD_TOO_LARGE", "NEVER");
+        if (values(asked.request()).contains("bad")) {
+          asked.refuse(reason, "NEVER");
         } else {
           stored.addAll(values(asked.request()));
           ScriptedBroker.answer(asked.answers(), PublishResponse.getDefaultInstance());
@@ -201,6 +204,31 @@ class ProducerTest {
       futures.forEach(future -> assertTrue(failure(future).indeterminate()));
       sendBatch(producer, "next");
       assertEquals(1, acknowledge().getProducerEpoch());
+    }
+  }
+
+  @Test
+  void sendsNoOtherRecordWithTheSequenceOfARejectedOneInDoubt() throws InterruptedException {
+    try (var producer = builder().set("linger.ms", 100_000).build()) {
+      var futures = sendBatch(producer, "aging", "next");
+      broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
+      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
+      broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
+      assertTrue(failure(futures.getFirst()).indeterminate());
+      assertEquals(1, acknowledge().getProducerEpoch());
+      assertEquals(0, futures.getLast().join().partition());
+    }
+  }
+
+  @Test
+  void failsABatchIfItAndItsRejectedRecordAreBothInDoubt() throws InterruptedException {
+    try (var producer = builder().set("linger.ms", 100_000).build()) {
+      var futures = sendBatch(producer, "aging", "next");
+      for (int records = 2; records > 0; records--) {
+        broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
+        broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
+      }
+      futures.forEach(future -> assertTrue(failure(future).indeterminate()));
     }
   }
 
