@@ -80,15 +80,6 @@ def test_fails_only_the_records_that_are_too_large(stage, small_topic, places):
     check_only_rejected_records_fail(stage, small_topic, sent, linger_ms=200)
 
 
-# The other SDKs fail the neighbours as indeterminate if an earlier attempt may have stored them.
-@pytest.mark.full
-@pytest.mark.parametrize("language", ["java"], indirect=True)
-def test_stores_the_neighbours_of_a_large_record_once_when_calls_break(stage, relay, small_topic):
-    break_some_calls(relay)
-    sent = [LARGE if n in (0, 100) else b"%d" % n for n in range(201)]
-    check_only_rejected_records_fail(stage, small_topic, sent, linger_ms=200)
-
-
 def test_fails_only_the_record_whose_timestamp_is_rejected(stage):
     topic = stage.topic(configs={"message.timestamp.after.max.ms": "60000"})
     now_ms = time.time_ns() // 1_000_000

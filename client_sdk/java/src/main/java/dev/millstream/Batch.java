@@ -29,13 +29,8 @@ final class Batch {
   boolean sent;
   // An attempt may have stored it.
   boolean inDoubt;
-  // While it is in doubt: whether those attempts had only the first record, or others too.
-  boolean firstInDoubt;
-  boolean othersInDoubt;
   // The most records in one request. It shrinks to isolate a record that the broker rejects.
   int partRecords = RECORDS_MAX;
-  // A request has had fewer records than an earlier one with the same sequence number.
-  boolean divided;
   // Those of the records, and those of all records that the batch has had.
   private final List<Delivery> deliveries = new ArrayList<>();
   private final List<Delivery> allDeliveries = new ArrayList<>();
@@ -71,13 +66,6 @@ final class Batch {
   /** Returns the records for the next request. */
   List<PublishRecord> part() {
     return records.subList(0, Math.min(partRecords, records.size()));
-  }
-
-  /** Notes that the last request may have stored its records. */
-  void doubt() {
-    firstInDoubt = inDoubt && firstInDoubt || part().size() == 1;
-    othersInDoubt = inDoubt && othersInDoubt || part().size() > 1;
-    inDoubt = true;
   }
 
   /** Removes the records of the last request, and returns the task that completes their futures. */

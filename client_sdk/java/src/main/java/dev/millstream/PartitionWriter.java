@@ -160,9 +160,7 @@ final class PartitionWriter {
     Batch batch = batches.getFirst();
     sequence = (sequence + batch.part().size()) & Integer.MAX_VALUE;
     backoff.reset();
-    // The leader has expected this sequence number, so no larger attempt has stored the others.
     batch.inDoubt = false;
-    batch.divided = false;
     settle(batch, batch.removeStored(name, places));
   }
 
@@ -177,16 +175,13 @@ final class PartitionWriter {
 
   private void failed(MillstreamException error) {
     Batch batch = batches.getFirst();
-    if (error.indeterminate()) {
-      batch.doubt();
-    }
+    batch.inDoubt |= error.indeterminate();
     boolean forgotten = error.is("UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE");
     if (forgotten && idRestores < cluster.restores()) {
       // A restored log that rejects the sequence does not hold the batch, whatever the old log did.
       batch.inDoubt = false;
     }
-    // After a division, the sequence number may be that of other records.
-    if (error.is("DUPLICATE_SEQUENCE") && !batch.divided) {
+    if (error.is("DUPLICATE_SEQUENCE")) {
       stored(List.of());
     } else if (!error.rejectedRecords().isEmpty()) {
       // The leader has expected this sequence number, so no earlier attempt has stored the batch.
@@ -194,7 +189,8 @@ final class PartitionWriter {
       nextEpoch();
       reject(batch, error.rejectedRecords(), error);
     } else if (error.is("RECORD_TOO_LARGE", "REQUEST_TOO_LARGE", "INVALID_REQUEST")
-        && batch.records.size() > 1) {
+        && batch.records.size() > 1
+        && !batch.inDoubt) {
       isolate(batch, error);
     } else if (forgotten && !batch.inDoubt) {
       // A batch in doubt fails instead: under another epoch it could be stored twice.
@@ -209,26 +205,15 @@ final class PartitionWriter {
   }
 
   /**
-   * Halves the request until the record with the wrong size or timestamp fails alone. The leader
-   * validates a retry too, so an earlier attempt may have stored that record. If that attempt had
-   * others, the epoch stays, so that the leader rejects them. If it had none, the epoch changes, or
-   * the next record would pass for its retry.
+   * Halves the request until the record with the wrong size or timestamp fails alone. The batch
+   * must not be in doubt: the leader validates a retry too, so a rejected record may be stored, and
+   * the next one would pass for its retry.
    */
   private void isolate(Batch batch, MillstreamException error) {
-    batch.divided = true;
     if (batch.part().size() > 1) {
       batch.partRecords = batch.part().size() / 2;
-      return;
-    }
-    boolean sentAlone = batch.inDoubt && batch.firstInDoubt;
-    if (sentAlone && batch.othersInDoubt && error.is("INVALID_REQUEST")) {
-      giveUp(error); // no epoch is safe, because the timestamp may have expired between attempts
-      return;
-    }
-    reject(batch, BitSet.valueOf(new long[] {1}), error);
-    if (sentAlone && !batch.othersInDoubt) {
-      batch.inDoubt = false;
-      nextEpoch();
+    } else {
+      reject(batch, BitSet.valueOf(new long[] {1}), error);
     }
   }
 
@@ -253,7 +238,7 @@ final class PartitionWriter {
   private void abandonCall() {
     if (Call.underWay(call)) {
       Call.cancel(call);
-      batches.getFirst().doubt();
+      batches.getFirst().inDoubt = true;
     }
   }
 

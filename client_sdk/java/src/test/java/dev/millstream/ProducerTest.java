@@ -171,7 +171,6 @@ class ProducerTest {
   void isolatesBadRecordsWithoutGapsInTheSequence(String reason) throws InterruptedException {
     try (var producer = builder().set("linger.ms", 100_000).build()) {
       var futures = sendBatch(producer, "bad", "1", "2", "bad", "bad", "3", "4");
-      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
       List<String> stored = new ArrayList<>();
       while (!stored.contains("4")) {
         var asked = broker.publishes.take();
@@ -191,43 +190,17 @@ class ProducerTest {
     }
   }
 
-  @Test
-  void doesNotRepeatABatchThatWasStoredBeforeTheLimitWasLowered() throws InterruptedException {
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void failsARejectedBatchThatAnEarlierAttemptMayHaveStored(boolean divided)
+      throws InterruptedException {
     try (var producer = builder().set("linger.ms", 100_000).build()) {
-      var futures = sendBatch(producer, "large", "1", "2");
-      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
-      broker.publishes.take().refuse("RECORD_TOO_LARGE", "NEVER");
-      broker.publishes.take().refuse("RECORD_TOO_LARGE", "NEVER");
-      var part = broker.publishes.take();
-      assertEquals(0, part.request().getProducerEpoch());
-      part.refuse("DUPLICATE_SEQUENCE", "NEVER");
-      futures.forEach(future -> assertTrue(failure(future).indeterminate()));
-      sendBatch(producer, "next");
-      assertEquals(1, acknowledge().getProducerEpoch());
-    }
-  }
-
-  @Test
-  void sendsNoOtherRecordWithTheSequenceOfARejectedOneInDoubt() throws InterruptedException {
-    try (var producer = builder().set("linger.ms", 100_000).build()) {
-      var futures = sendBatch(producer, "aging", "next");
-      broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
-      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
-      broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
-      assertTrue(failure(futures.getFirst()).indeterminate());
-      assertEquals(1, acknowledge().getProducerEpoch());
-      assertEquals(0, futures.getLast().join().partition());
-    }
-  }
-
-  @Test
-  void failsABatchIfItAndItsRejectedRecordAreBothInDoubt() throws InterruptedException {
-    try (var producer = builder().set("linger.ms", 100_000).build()) {
-      var futures = sendBatch(producer, "aging", "next");
-      for (int records = 2; records > 0; records--) {
-        broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
-        broker.publishes.take().refuse("INVALID_REQUEST", "NEVER");
+      var futures = sendBatch(producer, "large", "next");
+      if (divided) {
+        broker.publishes.take().refuse("RECORD_TOO_LARGE", "NEVER");
       }
+      broker.publishes.take().answers().onError(Status.UNAVAILABLE.asException());
+      broker.publishes.take().refuse("RECORD_TOO_LARGE", "NEVER");
       futures.forEach(future -> assertTrue(failure(future).indeterminate()));
     }
   }
