@@ -438,6 +438,7 @@ def test_latest_skips_nothing_of_partitions_that_are_added_later(shared_node: Em
         running.getmany(timeout_ms=2_000)
         first = widen(2)
         assert next(iter(running)).value == first
+        running.commit()
     second = widen(3)  # while the group has no members
 
     async def read() -> bytes | None:
