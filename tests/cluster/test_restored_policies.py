@@ -27,7 +27,8 @@ def test_a_restored_cluster_has_the_policies_their_keys_and_the_gaps(backups, ki
     with Cluster(config=SEAL_AT_ONCE, restore_from=(folder / kind).as_uri()) as cluster:
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
             wait_until_restored(admin)
-        check_policies(cluster.bootstrap_servers, replacement, unconfirmed=[])
+        stored = {"policy_replacement": replacement, "policies_read_schemas": True}
+        check_policies(cluster.bootstrap_servers, stored)
 
 
 def test_a_cluster_below_metadata_version_12_rejects_policies():
