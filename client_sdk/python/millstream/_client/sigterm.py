@@ -1,5 +1,6 @@
 """Runs a function before SIGTERM kills a process that does not handle this signal."""
 
+import atexit
 import os
 import signal
 import sys
@@ -26,7 +27,7 @@ class DelayedSigterm:
         self._function = function
         self._returned: SimpleQueue[None] = SimpleQueue()
         self._pipe: tuple[int, int] | None = None
-        self._is_finished = False
+        self._is_finished = self._is_exiting = False
 
     def install(self) -> None:
         """Do nothing if the application handles or ignores SIGTERM. Call on the main thread."""
@@ -41,6 +42,7 @@ class DelayedSigterm:
             self._pipe = reader, writer
             _replace_wakeup_descriptor(-1, writer)
             signal.signal(signal.SIGTERM, self._handle)
+            atexit.register(setattr, self, "_is_exiting", True)
 
     def uninstall(self) -> None:
         """Restore the default action in a forked child, which has no waiting thread."""
@@ -61,6 +63,10 @@ class DelayedSigterm:
             return  # the application's own handler has called the previous one
         with suppress(OSError):
             os.write(self._pipe[1], bytes([signal.SIGTERM]))  # asyncio may have the descriptor
+        if self._is_exiting and not self._is_finished:
+            # A pool also tells its idle workers to exit. The exit functions then do the same work
+            # as the function, which would wait for the locks that they hold.
+            return
         while not self._is_finished:
             with suppress(Empty):
                 self._returned.get(timeout=_MAIN_THREAD_WAIT_S)

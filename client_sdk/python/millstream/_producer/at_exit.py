@@ -15,12 +15,13 @@ def send_the_last(left: int, flush: Callable[[float], int]) -> int:
 
     Returns the number of records that could not be delivered.
     """
+    # Logging comes second, because SIGTERM may have stopped a thread that holds its lock.
+    before, left = left, flush(STALL_TIMEOUT_S)
     _log.warning(
         "the program is exiting with undelivered records (%d); sending them now. Close the "
         "producer, or use it in a with statement",
-        left,
+        before,
     )
-    before = left + 1
     while 0 < left < before:
         before, left = left, flush(STALL_TIMEOUT_S)
     if left:
