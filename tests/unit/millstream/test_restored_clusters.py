@@ -35,6 +35,7 @@ class Site:
         with Consumer(group_id="g", auto_offset_reset="earliest", **self.options) as consumer:
             consumer.assign([ORDERS])
             read(consumer, 1)
+            consumer.commit()
         cluster.stop(1)
         shutil.copytree(self._data, self._backup)
         cluster.restart(1)
