@@ -3,12 +3,10 @@
 import hashlib
 import json
 import os
-import sys
 from pathlib import Path
 
 from millstream._client.config import ClientConfig
 
-_STATE_IN_HOME = "Library/Application Support" if sys.platform == "darwin" else ".local/state"
 # The folder's name appears on stderr, so guessing a token from it must be slow.
 _HASH_ROUNDS = 10_000
 
@@ -39,4 +37,4 @@ def _state_folder() -> str:
     home = os.path.expanduser("~")
     if not (os.path.isabs(home) and os.path.isdir(home)):
         raise NoDefaultSpoolError("the user has no home folder")
-    return os.path.join(home, _STATE_IN_HOME)
+    return os.path.join(home, ".local", "state")

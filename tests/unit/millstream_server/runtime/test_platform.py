@@ -27,6 +27,8 @@ ALLOWED = {
     "services/millstream_server/runtime/monitoring/process_metrics.py",
     # The SDK cannot import the server. This module does nothing without glibc.
     "client_sdk/python/millstream/_client/malloc.py",
+    # It computes the hash in Python if the library does not export it.
+    "client_sdk/python/millstream/record/key_hashes.py",
     # It uses only the socket options that the system has.
     "client_sdk/python/millstream/transport/dead_hosts.py",
 }
