@@ -247,7 +247,9 @@ class Account:
         return self._expect(places, reason, processed=True) if is_due else []
 
     def _expect(self, places: Iterable[Place], reason: str, *, processed: bool) -> list[DueCommit]:
-        found = []
+        found: list[DueCommit] = []
+        if not self.is_member and self.ledger.now_s() < self.ledger.reserved_until_s:
+            return found
         for place in sorted(places):
             reading = self._of(place)
             low = reading.processed if processed else reading.position

@@ -138,6 +138,12 @@ class RandomProgram:
         for due in expected:
             self._account.ledger.check_due(due)
         self._account.revoked(self._account.places)
+        self._note_leave()
+
+    def _note_leave(self) -> None:
+        if self._plan.is_static and self._account.is_member:
+            reserved_s = self._plan.session_timeout_ms / 1000 + _IN_FLIGHT_S
+            self._account.ledger.reserved_until_s = self._world.loop.now + reserved_s
 
     async def _begin_to_close(self, ending: str) -> list[DueCommit]:
         """Return the commits that the ending makes due."""
@@ -308,6 +314,7 @@ class RandomProgram:
             await (self._consumer.unsubscribe() if account.is_member else self._consumer.unassign())
         account.is_ending = False
         account.revoked(account.places)
+        self._note_leave()
         self._due_at_revocations.clear()
         for due in expected:
             account.ledger.check_due(due)
