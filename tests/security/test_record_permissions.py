@@ -6,6 +6,7 @@ from millstream import Admin, PermissionDeniedError, Producer, TopicPartition
 from millstream.record import queue_headers
 from tests.queue_worker import fail_jobs
 from tests.security.secured import secured_cluster
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -33,6 +34,13 @@ def secured(tmp_path_factory):
             }
             producer.send_and_wait("payroll.failed", None, headers=forged)
         fail_jobs(client, "senders", "orders", 1)
+        with Admin(**client) as admin:  # The queue passes a job only after its dead letter.
+
+            def has_passed():
+                readers = admin.describe_record("orders", 0, 0).readers.visible
+                return [one.progress for one in readers if one.group_id == "senders"] == ["passed"]
+
+            wait_until(has_passed)
         yield secured
 
 
