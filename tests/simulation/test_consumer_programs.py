@@ -21,6 +21,7 @@ QUERIES = {
     "end_offsets",
     "lag",
     "offsets_for_times",
+    "on_exit",
     "subscription",
 }
 

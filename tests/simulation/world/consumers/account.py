@@ -234,6 +234,8 @@ class Account:
         reading = self._of(place)
         self.ledger.allow(place, Target.at(offset), reading.seek)
         if offset > reading.position.low:
+            # It declares all delivered records processed. After a seek, they lower it again.
+            self.ledger.allow(place, reading.position, reading.seek)
             reading.committed_ahead = max(reading.committed_ahead, offset)
             self._waive_due(reading)
 
