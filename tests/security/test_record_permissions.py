@@ -35,12 +35,7 @@ def secured(tmp_path_factory):
             producer.send_and_wait("payroll.failed", None, headers=forged)
         fail_jobs(client, "senders", "orders", 1)
         with Admin(**client) as admin:  # The queue passes a job only after its dead letter.
-
-            def has_passed():
-                readers = admin.describe_record("orders", 0, 0).readers.visible
-                return [one.progress for one in readers if one.group_id == "senders"] == ["passed"]
-
-            wait_until(has_passed)
+            wait_until(lambda: admin.describe_queue("senders").depth == 0)
         yield secured
 
 
