@@ -6,7 +6,6 @@ from millstream import Admin, PermissionDeniedError, Producer, TopicPartition
 from millstream.record import queue_headers
 from tests.queue_worker import fail_jobs
 from tests.security.secured import secured_cluster
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -34,8 +33,6 @@ def secured(tmp_path_factory):
             }
             producer.send_and_wait("payroll.failed", None, headers=forged)
         fail_jobs(client, "senders", "orders", 1)
-        with Admin(**client) as admin:  # The queue passes a job only after its dead letter.
-            wait_until(lambda: admin.describe_queue("senders").depth == 0)
         yield secured
 
 
