@@ -19,6 +19,9 @@ class Batch:
     done = False
     error = throttled = last_failure = None
 
+    def __init__(self):
+        self.claims = {}
+
     def error_of(self, _):
         return self.error
 
