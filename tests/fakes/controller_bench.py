@@ -6,6 +6,7 @@ import random
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.decisions.version import own_report
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.consensus import StateMachine
 from millstream_server.metadata.app import MetadataApp
@@ -86,6 +87,7 @@ class ControllerBench:
             "host": "127.0.0.1",
             "port": 9000 + node_id,
             "directory_id": bytes([node_id]) * 16,
+            "metadata_versions": own_report(0),
         }
         values.update(fields)
         return await self.liveness.register(pb.Registration(**values))  # type: ignore[arg-type]

@@ -70,6 +70,7 @@ def register(
             directory_id=(node_id if directory is None else directory).to_bytes(16, "big"),
             previous_epoch=previous_epoch,
             clean_shutdown=clean,
+            supported_metadata_version=LATEST_VERSION,
         )
     )
 

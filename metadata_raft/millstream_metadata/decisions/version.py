@@ -91,21 +91,24 @@ def decide_raise(image: Image, limits: Sequence[VersionLimit]) -> tuple[pb.Metad
     command = pb.RaiseMetadataVersion(
         version=version,
         expected_next_node_epoch=image.next_node_epoch,
-        is_initial=version >= TRACES_VERSION and may_be_new(image),
+        is_initial=version >= TRACES_VERSION and _is_new(image),
     )
     return (pb.MetadataCommand(raise_metadata_version=command),)
 
 
-def may_be_new(image: Image) -> bool:
-    """True if the version was never raised, and no earlier release can have stored records.
+def decide_start(image: Image, limits: Sequence[VersionLimit]) -> tuple[pb.MetadataCommand, ...]:
+    """The raise that an elected controller commits before it decides anything else.
 
-    A cluster of release 0.2.0 is at the first version too, but its upgrade replaces the
-    registrations of its brokers. A new cluster that gets topics and restarts a broker before all
-    its members have connected looks the same, and counts as upgraded, which is the safe error.
+    A new cluster does not wait for its absent voters, because its first topics would otherwise get
+    the defaults of an earlier release for good.
     """
-    has_replaced_nodes = image.next_node_epoch - 1 > len(image.nodes)
-    has_topics = any(not topic.internal for topic in image.topics.values())
-    return image.metadata_version == FIRST_VERSION and not (has_replaced_nodes and has_topics)
+    if not _is_new(image):
+        return ()
+    return decide_raise(image, [limit for limit in limits if limit.cause != "disconnected"])
+
+
+def _is_new(image: Image) -> bool:
+    return image.metadata_version == FIRST_VERSION and image.next_node_epoch == 1
 
 
 def check_proposable(

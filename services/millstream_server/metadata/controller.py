@@ -18,7 +18,7 @@ from millstream_metadata.commands.apply import encode_entry
 from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import Decision
 from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
-from millstream_metadata.decisions.version import VersionLimit, check_proposable
+from millstream_metadata.decisions.version import VersionLimit, check_proposable, decide_start
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
@@ -163,17 +163,9 @@ class Controller:
         if self._epoch is None:
             raise self.not_controller()
         check_proposable(self.image, commands, self.version_limits())
-        entry = encode_entry(
-            list(commands), controller_epoch=self._epoch, request_id=request_id, reply=reply
+        return await self._propose(
+            commands, controller_epoch=self._epoch, request_id=request_id, reply=reply
         )
-        # A voter that was rolled back to 0.2.0 after a raise must exit instead of skipping it.
-        marked = any(command.HasField("raise_metadata_version") for command in commands)
-        result = await self._propose(entry, marked=marked)
-        if result.reason == Reason.NOT_CONTROLLER:
-            raise self.not_controller()
-        if result.reason:
-            raise ServiceError(Reason(result.reason), result.message)
-        return result
 
     async def decide_and_commit(
         self, decide: Callable[[Image], Sequence[command_pb.MetadataCommand]]
@@ -255,8 +247,18 @@ class Controller:
         return response
 
     async def _propose(
-        self, entry: bytes, *, marked: bool = False
+        self,
+        commands: Sequence[command_pb.MetadataCommand],
+        *,
+        controller_epoch: int,
+        request_id: Any = None,
+        reply: bytes = b"",
     ) -> command_pb.MetadataEntryResult:
+        entry = encode_entry(
+            list(commands), controller_epoch=controller_epoch, request_id=request_id, reply=reply
+        )
+        # A voter that was rolled back to 0.2.0 after a raise must exit instead of skipping it.
+        marked = any(command.HasField("raise_metadata_version") for command in commands)
         begun_ms = self._clock.monotonic_ms()
         try:
             data = await self._consensus.propose(
@@ -271,7 +273,12 @@ class Controller:
                 Reason.QUORUM_UNAVAILABLE, f"the outcome of the write is unknown: {error}"
             ) from None
         self._metrics.commit_seconds.observe((self._clock.monotonic_ms() - begun_ms) / 1000)
-        return command_pb.MetadataEntryResult.FromString(data)
+        result = command_pb.MetadataEntryResult.FromString(data)
+        if result.reason == Reason.NOT_CONTROLLER:
+            raise self.not_controller()
+        if result.reason:
+            raise ServiceError(Reason(result.reason), result.message)
+        return result
 
     def _leadership_changed(self, is_leader: bool, term: int) -> None:
         self._metrics.leader_changes.inc()
@@ -294,22 +301,25 @@ class Controller:
 
     async def _become_active(self) -> None:
         while self._consensus.is_leader:
-            elected = command_pb.ControllerElected(
-                node_id=self._identity.node_id,
-                expected_epoch=self.image.controller_epoch,
-                cluster_id=self._identity.cluster_id,
-            )
-            command = command_pb.MetadataCommand(controller_elected=elected)
             try:
-                result = await self._propose(encode_entry([command], controller_epoch=0))
+                if self._activate(await self._commit_election()):
+                    return
             except ServiceError as error:
                 _log.info("not the active controller yet, retrying", reason=str(error))
-                await asyncio.sleep(_TAKE_OVER_RETRY_S)
-                continue
-            if not result.reason and self._activate(result.number):
-                return
-            _log.info("not the active controller yet, retrying", reason=result.reason)
             await asyncio.sleep(_TAKE_OVER_RETRY_S)
+
+    async def _commit_election(self) -> int:
+        """Commit this node's election and the metadata version to start with. Returns the epoch."""
+        elected = command_pb.ControllerElected(
+            node_id=self._identity.node_id,
+            expected_epoch=self.image.controller_epoch,
+            cluster_id=self._identity.cluster_id,
+        )
+        command = command_pb.MetadataCommand(controller_elected=elected)
+        epoch = (await self._propose([command], controller_epoch=0)).number
+        if commands := decide_start(self.image, self._version_limits()):
+            await self._propose(commands, controller_epoch=epoch)
+        return epoch
 
     def _activate(self, epoch: int) -> bool:
         if not self._consensus.is_leader or self.image.controller_epoch != epoch:

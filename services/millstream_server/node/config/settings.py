@@ -244,7 +244,6 @@ def trace_topic(config: NodeConfig) -> TraceTopic:
     return TraceTopic(
         config.otlp_traces_topic if "otlp_traces_topic" in config.model_fields_set else None,
         config.otlp_logs_topic,
-        config.metadata_version_max,
     )
 
 

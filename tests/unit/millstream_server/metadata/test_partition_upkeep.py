@@ -7,7 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.commands.apply import encode_entry
+from millstream_metadata.decisions.in_sync import handover_completion
 from millstream_metadata.image import PartitionState
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -40,6 +40,11 @@ class Metadata(ControllerBench):
     async def in_sync(self, number: int, *isr: int) -> None:
         await self.commit(images.in_sync(self.app.controller.image, 1, number, *isr))
 
+    async def hand_over(self) -> None:
+        """Complete the handover of the first partition, as its leader would."""
+        await until(lambda: self.partition().handover)
+        await self.commit(handover_completion(TOPIC, self.partition()))
+
     def partition(self, number: int = 0) -> PartitionState:
         return self.app.controller.image.topics[TOPIC].partitions[number]
 
@@ -68,6 +73,7 @@ async def test_preferred_leaders_that_are_in_sync_lead_again(metadata: Metadata)
     assert metadata.partition().leader_id == 2, "it is not in sync yet"
     await metadata.in_sync(0, 2, 1)
     await metadata.app.upkeep.balance_leaders()
+    await metadata.hand_over()
     assert [metadata.partition(number).leader_id for number in (0, 1)] == [1, 2]
     assert metadata.sample("preferred_leader_imbalance") == 1
     assert (metadata.elections("clean"), metadata.elections("preferred")) == (2, 1)
@@ -78,9 +84,6 @@ async def test_a_handover_completes_without_its_leader_after_the_timeout(
     metadata: Metadata,
 ) -> None:
     await metadata.commit(images.add_topic(1, (1, 2)))
-    image = metadata.controller.image
-    entry = encode_entry([images.raise_version(image)], controller_epoch=image.controller_epoch)
-    await metadata.consensus.propose(entry, 1_000)
     await metadata.controller.execute(pb.ExecuteRequest(drain_broker={"node_id": 1}))
     metadata.clock.advance(6_999)
     await metadata.app.upkeep.complete_overdue_handovers()
@@ -100,6 +103,7 @@ async def test_replicas_move_away_from_a_decommissioned_broker(metadata: Metadat
     assert metadata.partition().target == (3, 2)
     assert metadata.sample("reassigning_partitions") == 1
     await metadata.in_sync(0, 1, 2, 3)
+    await metadata.hand_over()
     assert metadata.partition().leader_id == 3
     await metadata.in_sync(0, 2, 3)
     assert metadata.partition().replicas == (3, 2)
@@ -156,11 +160,13 @@ async def test_leadership_leaves_a_full_disk_and_returns_later(
     refusing[1] = 5
     await metadata.app.upkeep.replace_impaired_leaders()
     await metadata.app.upkeep.balance_leaders()
+    await metadata.hand_over()
     assert [metadata.partition(number).leader_id for number in (0, 1)] == [2, 1]
     refusing.clear()
     await metadata.app.upkeep.replace_impaired_leaders()
     assert metadata.partition().leader_id == 2
     await metadata.app.upkeep.balance_leaders()
+    await metadata.hand_over()
     assert metadata.partition().leader_id == 1
 
 
@@ -175,10 +181,12 @@ async def test_leadership_leaves_a_full_disk_only_to_reassignment_targets(
     )
     await metadata.commit(images.command(reassign_partition=command))
     await metadata.in_sync(0, 1, 2, 3, 4)
+    await metadata.hand_over()
     assert metadata.partition().leader_id == 3
     refusing = metadata.app.liveness.refusing_disks
     refusing[3] = 5
     await metadata.app.upkeep.replace_impaired_leaders()
+    await metadata.hand_over()
     assert (metadata.partition().leader_id, metadata.partition().leader_epoch) == (4, 2)
     refusing[4] = 5
     await metadata.app.upkeep.replace_impaired_leaders()
@@ -232,7 +240,9 @@ async def test_the_work_runs_periodically() -> None:
     await metadata.in_sync(0, 2, 1)
     request = public.DecommissionBrokerRequest(node_id=2)
     await metadata.app.controller.execute(pb.ExecuteRequest(decommission_broker=request))
+    await metadata.hand_over()
     await until(lambda: metadata.partition().leader_id == 1 and metadata.partition(1).adding != ())
     metadata.app.liveness.refusing_disks[1] = 5
+    await metadata.hand_over()
     await until(lambda: metadata.partition().leader_id == 2)
     await metadata.app.stop()

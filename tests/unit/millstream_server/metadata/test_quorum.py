@@ -129,8 +129,24 @@ async def test_all_metadata_survives_a_restart(quorum: Quorum) -> None:
         await view.stop()
 
 
-async def test_the_metadata_version_waits_for_every_voter(tmp_path: Path) -> None:
+async def test_a_new_cluster_has_the_latest_version_before_its_last_voter_starts(tmp_path):
     quorum = Quorum(tmp_path, 3)
+    seen = []
+    try:
+        await asyncio.gather(quorum.start(1), quorum.start(2))
+        for app in quorum.apps.values():
+            app.controller.on_activity(lambda _, one=app.controller: seen.append(one.image))
+        await until(quorum.active)
+        image = seen[0] if seen else quorum.apps[quorum.active()].controller.image
+        assert image.metadata_version == image.initial_metadata_version == LATEST_VERSION
+    finally:
+        for node_id in list(quorum.apps):
+            await quorum.stop(node_id)
+
+
+async def test_a_later_raise_of_the_metadata_version_waits_for_every_voter(tmp_path: Path) -> None:
+    quorum = Quorum(tmp_path, 3)
+    held = LATEST_VERSION - 1
 
     def limits() -> list[VersionLimit]:
         return [one for app in quorum.apps.values() for one in app.controller.version_limits()]
@@ -139,13 +155,17 @@ async def test_the_metadata_version_waits_for_every_voter(tmp_path: Path) -> Non
         return {app.controller.image.metadata_version for app in quorum.apps.values()}
 
     try:
-        await asyncio.gather(quorum.start(1), quorum.start(2))
-        await until(lambda: limits() == [VersionLimit(3, 1, "disconnected")])
-        await quorum.start(3, metadata_version_max=1)
-        await until(lambda: limits() == [VersionLimit(3, 1, "setting")])
+        await asyncio.gather(*(quorum.start(node_id, held) for node_id in (1, 2, 3)))
+        await until(lambda: versions() == {held})
+        for node_id in (1, 2):
+            await quorum.stop(node_id)
+            await quorum.start(node_id)
         await quorum.stop(3)
-        await until(lambda: limits() == [VersionLimit(3, 1, "disconnected")])
-        assert versions() == {1}
+        await until(lambda: limits() == [VersionLimit(3, held, "disconnected")])
+        await quorum.start(3, held)
+        await until(lambda: limits() == [VersionLimit(3, held, "setting")])
+        await quorum.stop(3)
+        assert versions() == {held}
         await quorum.start(3)
         await until(lambda: versions() == {LATEST_VERSION})
     finally:

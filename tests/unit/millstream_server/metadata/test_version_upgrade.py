@@ -10,11 +10,13 @@ from millstream_metadata.decisions.version import VersionLimit, own_report
 from millstream_metadata.image_codec import encode_image
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import ControllerBench
 from tests.waiting import until
 
 NEW = own_report(0)
+OLD = MetadataVersionReport()
 
 
 @pytest.fixture
@@ -44,7 +46,7 @@ async def test_a_node_that_is_rolled_back_holds_the_version_back(bench: Controll
     bench.liveness.closed(stream, by_node=True)
     await bench.register(3, metadata_versions=NEW)
     await assert_held_back_by(bench, VersionLimit(2, 1, "disconnected"))
-    await bench.register(2, incarnation_id=b"o" * 16)
+    await bench.register(2, incarnation_id=b"o" * 16, metadata_versions=OLD)
     await assert_held_back_by(bench, VersionLimit(2, 1, "software"))
     await bench.register(2, incarnation_id=b"h" * 16, metadata_versions=own_report(1))
     await assert_held_back_by(bench, VersionLimit(2, 1, "setting"))
@@ -68,7 +70,7 @@ async def test_a_registration_that_a_raise_overtakes_is_decided_again(
     bench: ControllerBench,
 ) -> None:
     new = asyncio.create_task(bench.register(4, metadata_versions=NEW))
-    old = asyncio.create_task(bench.register(5))
+    old = asyncio.create_task(bench.register(5, metadata_versions=OLD))
     await asyncio.sleep(0)  # both are decided, but not committed
     image = bench.controller.image
     bench.consensus.commit_from_elsewhere(

@@ -7,9 +7,7 @@ topic of spans would escape the masks and ACLs of those topics.
 
 from msgspec import Struct
 
-from millstream_metadata.decisions.version import may_be_new
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import TRACES_VERSION, highest_allowed
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.templates import names_tenant
@@ -22,13 +20,11 @@ class TraceTopic(Struct, frozen=True):
     configured: str | None = None
     #: The value of ``otlp.logs.topic``.
     logs_topic: str = "otlp-logs"
-    metadata_version_max: int = 0
 
     def template(self, image: Image, tenant: str) -> str:
         """Return the template of the topic for an export whose ``X-Scope-OrgID`` is ``tenant``.
 
-        Raises ServiceError UNSUPPORTED if spans are rejected, and UNAVAILABLE until a new cluster
-        has its metadata version.
+        Raises ServiceError UNSUPPORTED if spans are rejected.
         """
         if self.configured:
             return self.configured
@@ -50,17 +46,6 @@ class TraceTopic(Struct, frozen=True):
             )
         if image.stores_spans_by_default:
             return DEFAULT_TRACE_TOPIC
-        if highest_allowed(self.metadata_version_max) < TRACES_VERSION:
-            raise _rejection(
-                f"metadata.version.max={self.metadata_version_max} keeps the behavior of an "
-                "earlier release"
-            )
-        if may_be_new(image):
-            raise ServiceError(
-                Reason.UNAVAILABLE,
-                f"a new cluster accepts spans from metadata version {TRACES_VERSION}, which needs "
-                "all of its nodes to be running without metadata.version.max; retry the request",
-            )
         raise _rejection(
             "the cluster was upgraded from an earlier release or metadata version, and spans would "
             "change its counts and alerts"

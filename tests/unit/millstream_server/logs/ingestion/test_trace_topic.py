@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_metadata.decisions.version import VersionLimit, decide_raise
+from millstream_metadata.decisions.version import decide_raise, decide_start
 from millstream_metadata.export import export_metadata
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_protocol.errors import Reason, ServiceError
@@ -17,16 +17,10 @@ def raised(image, *limits):
     return images.after(image, *decide_raise(image, limits))
 
 
-def restarted(image):
-    registration = images.register(1, incarnation=1)
-    registration.register_node.supported_metadata_version = image.metadata_version
-    return images.after(image, images.fence(image, 1), registration)
-
-
-STARTING = images.image_with(1, 2)
-WITH_TOPIC = images.after(STARTING, images.add_topic(1, (1, 2)))
-NEW = raised(STARTING)
-OF_0_5 = images.after(STARTING, images.raise_version(STARTING, 15))
+ELECTED = images.image_with()
+NEW = images.after(ELECTED, *decide_start(ELECTED, []))
+OF_0_2 = images.image_with(1, 2)
+OF_0_5 = images.after(OF_0_2, images.raise_version(OF_0_2, 15))
 UPGRADED = raised(OF_0_5)
 
 
@@ -36,25 +30,11 @@ def template(image, settings=None, tenant=""):
 
 @pytest.mark.parametrize(
     "image",
-    [
-        NEW,
-        raised(WITH_TOPIC),
-        raised(restarted(STARTING)),
-        restarted(raised(WITH_TOPIC)),
-        decode_image(encode_image(NEW)),
-        decode_image(export_metadata(NEW)),
-    ],
-    ids=["new", "early topic", "early restart", "later restart", "snapshot", "backup"],
+    [NEW, decode_image(encode_image(NEW)), decode_image(export_metadata(NEW))],
+    ids=["new", "snapshot", "backup"],
 )
 def test_a_new_cluster_accepts_spans_without_a_setting(image):
     assert template(image) == template(image, tenant="fake") == "otlp-traces"
-
-
-@pytest.mark.parametrize("image", [STARTING, WITH_TOPIC])
-def test_a_new_cluster_asks_for_a_retry_until_its_version_is_raised(image):
-    with pytest.raises(ServiceError) as error:
-        template(image)
-    assert error.value.reason is Reason.UNAVAILABLE
 
 
 @pytest.mark.parametrize(
@@ -62,10 +42,7 @@ def test_a_new_cluster_asks_for_a_retry_until_its_version_is_raised(image):
     [
         (OF_0_5, {}, "", "upgraded", "otlp-traces"),
         (UPGRADED, {}, "", "upgraded", "otlp-traces"),
-        (restarted(WITH_TOPIC), {}, "", "upgraded", "otlp-traces"),
-        (raised(restarted(WITH_TOPIC)), {}, "", "upgraded", "otlp-traces"),
-        (raised(raised(STARTING, VersionLimit(1, 15, "setting"))), {}, "", "upgr", "otlp-traces"),
-        (STARTING, {"metadata.version.max": "1"}, "", "metadata.version.max=1", "otlp-traces"),
+        (raised(OF_0_2), {}, "", "upgraded", "otlp-traces"),
         (NEW, {LOGS: "logs.{service.name}"}, "", "routed", "logs.{service.name}"),
         (NEW, {LOGS: ""}, "", "otlp.logs.topic is empty", "otlp-traces"),
         (NEW, {TRACES: ""}, "", "otlp.traces.topic is empty", "otlp-traces"),
@@ -80,12 +57,7 @@ def test_a_rejection_of_spans_names_its_cause_and_remedies(image, settings, tena
     assert "OTEL_TRACES_EXPORTER=none" in error.value.message
 
 
-@pytest.mark.parametrize("image", [STARTING, NEW, OF_0_5, UPGRADED])
+@pytest.mark.parametrize("image", [NEW, OF_0_5, UPGRADED])
 @pytest.mark.parametrize("logs_topic", ["", "otlp-logs", "logs.{service.name}"])
 def test_the_setting_enables_spans_everywhere_even_with_its_default_value(image, logs_topic):
     assert template(image, {TRACES: "otlp-traces", LOGS: logs_topic}, "team-a") == "otlp-traces"
-
-
-def test_a_raise_that_an_earlier_release_applies_has_no_new_field():
-    [command] = decide_raise(STARTING, [VersionLimit(1, 15, "software")])
-    assert not command.raise_metadata_version.is_initial
