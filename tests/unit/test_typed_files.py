@@ -9,7 +9,7 @@ import pytest
 
 from millstream import InvalidConfigError
 from millstream._client.credential_sources import TokenFile
-from millstream._text.reporting import FILES_LOGGER, warn_once
+from millstream.shared.text.reporting import FILES_LOGGER, warn_once
 from millstream_server.archive.store import bucket_options
 from millstream_server.cli.commands.alerts.destination_options import read_body, read_secret
 from millstream_server.cli.commands.declarative.declaration import parse_declaration

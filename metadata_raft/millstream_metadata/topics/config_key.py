@@ -5,7 +5,7 @@ from difflib import get_close_matches
 
 from msgspec import Struct
 
-from millstream._units import unit_of
+from millstream.shared.units import unit_of
 from millstream_protocol.errors import Reason, ServiceError
 
 INT32_MAX = 2**31 - 1

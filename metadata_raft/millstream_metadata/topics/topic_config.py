@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from millstream._units import without_unit
+from millstream.shared.units import without_unit
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
 from millstream_metadata.topics import tiering
 from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKey

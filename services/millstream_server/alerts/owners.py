@@ -4,7 +4,7 @@ A rule has no credential. If its owner came from the identity provider, it searc
 groups that the cluster has stored for the owner, and fails once they expire.
 """
 
-from millstream._units import UNITS_MS
+from millstream.shared.units import UNITS_MS
 from millstream_metadata.security.principals import ADMIN_NAME, NO_GROUPS, principal_text
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import Reason, ServiceError

@@ -10,9 +10,9 @@ from ipaddress import ip_address
 from itertools import islice
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.partitions.redundancy import BrokerLayout
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_duration
 
 _EXAMPLES_MAX = 3
 CONFIRM_TO_DELETE = (

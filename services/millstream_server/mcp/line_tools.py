@@ -14,6 +14,8 @@ from millstream import (
 )
 from millstream._search.state import SearchState
 from millstream._search.stream import new_stream
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.records.decoded_output import readable
@@ -28,8 +30,6 @@ from millstream_server.mcp.line_rows import fitting_fields, line_row, parse_refe
 from millstream_server.mcp.marking import fitting_prefix
 from millstream_server.mcp.report import Report, error_report, same_range
 from millstream_server.mcp.trace_report import add_trace
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.traces.query import (
     id_in,
     is_about_missing_field,

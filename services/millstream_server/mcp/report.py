@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from millstream import SearchProgress
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.mcp.marking import ELLIPSIS, encoded, marked, shortened
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 RESPONSE_BYTES_MAX = 24_000
 # The rest of a response is reserved for the tags and the server's own sentences.

@@ -12,6 +12,7 @@ from mcp.server.stdio import stdio_server
 
 from millstream import MillstreamError, QuerySyntaxError, UnknownTopicError, __version__
 from millstream._client.options import ClientOptions
+from millstream.shared.units.formats import format_duration
 from millstream.transport.shielding import shield
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -20,7 +21,6 @@ from millstream_server.mcp.arguments import Scope, parse_arguments, schema_of
 from millstream_server.mcp.call import ToolCall
 from millstream_server.mcp.report import Report, error_report, text_of
 from millstream_server.mcp.tools import INSTRUCTIONS, TOOLS
-from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 _TAG_SUFFIX_BYTES = 4

@@ -17,6 +17,8 @@ from millstream import (
 )
 from millstream._search.local_buckets import local, zone_of
 from millstream._search.request import statistic_names
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.invocation.durations import duration_ms
 from millstream_server.logs.formats.level_names import LEVELS
@@ -30,8 +32,6 @@ from millstream_server.mcp.call import ToolCall
 from millstream_server.mcp.line_rows import reference
 from millstream_server.mcp.marking import ELLIPSIS, shortened
 from millstream_server.mcp.report import Report
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _LEVEL_NAMES = [spellings[0] for spellings in LEVELS]
 _ERROR_LEVELS = _LEVEL_NAMES[_LEVEL_NAMES.index("error") :]

@@ -3,12 +3,12 @@
 from typing import Any
 
 from millstream import Trace, TraceEvent, TraceLink, TraceRow
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.trace_highlights import highlights
 from millstream_server.mcp.line_rows import reference
 from millstream_server.mcp.marking import shortened
 from millstream_server.mcp.report import Report
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _NS_PER_MS = 1_000_000
 _NAME_BYTES_MAX = 120

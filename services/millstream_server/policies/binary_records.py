@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from millstream.shared.wording import counted
 from millstream.v1.policy_service_pb2 import Policy, PolicyCounts
 from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
@@ -10,7 +11,6 @@ from millstream_server.cluster.health_rules import Finding, FindingCode, Severit
 from millstream_server.policies.rewriting.messages import UNREGISTERED_PART, RuleCount
 from millstream_server.policies.risks import passing_risk, rejecting_risk
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted
 
 _NAMED_PARTS_MAX = 3
 _NAMED_POLICIES_MAX = 3

@@ -6,7 +6,8 @@ risks of a mask are therefore ``warnings``, which clients of every version show 
 
 from collections.abc import Iterator
 
-from millstream._text.slips import query_hint
+from millstream.shared.text.slips import query_hint
+from millstream.shared.wording import counted
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
@@ -22,7 +23,6 @@ from millstream_server.policies.definitions import condition_of, normalized_rege
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.masked_values import masked_values
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.language.parser import has_trace_id_terms
 from millstream_server.search.terms.trace_ids import LITERAL_ID_WARNING
 

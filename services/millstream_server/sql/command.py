@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from millstream._text.decoding import decode_text, with_line_feeds
-from millstream._text.slips import query_hint
+from millstream.shared.text.decoding import decode_text, with_line_feeds
+from millstream.shared.text.slips import query_hint
 from millstream_server.cli.commands.logs.arguments import (
     Extract,
     ExtractRegex,

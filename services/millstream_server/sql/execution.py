@@ -10,11 +10,11 @@ from dataclasses import replace
 import duckdb
 
 from millstream import FieldList, search_fields
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.fields import omissions
 from millstream_server.cli.commands.logs.rendering.notes import time_range
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.sql.catalog import Catalog, Selection
 from millstream_server.sql.columns import CORE_COLUMNS, DERIVED_FIELDS, FieldColumn, folded, quoted
 from millstream_server.sql.database import MISSING_CATALOG, Database

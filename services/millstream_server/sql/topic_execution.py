@@ -6,9 +6,9 @@ from typing import Any
 import millstream
 from millstream._tables.columns import RECORD_COLUMNS
 from millstream._tables.reading import first_problem
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.notes import time_range
 from millstream_server.cli.commands.logs.session import SearchSession
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.sql.columns import folded
 from millstream_server.sql.database import Database
 from millstream_server.sql.statement import with_quoted_names

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import NamedTuple
 
-from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream.shared.units.formats import format_timestamp
 
 # Only one line of a log contains this word.
 RARE_LITERAL = "deadlock"

@@ -4,7 +4,7 @@ from dataclasses import fields
 from typing import Any
 
 from millstream._client.config import CLIENTS, SYNONYMS, ClientConfig
-from millstream._units import unit_of
+from millstream.shared.units import unit_of
 
 
 def option_type(setting: Any) -> str:

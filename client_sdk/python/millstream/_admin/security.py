@@ -24,7 +24,7 @@ from millstream._client import methods
 from millstream._client.config_values import in_unit
 from millstream._client.secrets import is_utf8
 from millstream._errors import InvalidConfigError, InvalidRequestError, UnsupportedError
-from millstream._units import unit_of
+from millstream.shared.units import unit_of
 from millstream.v1 import security_service_pb2 as pb
 
 # The fields of an ACL that are enums, with the prefix of their values.

@@ -11,7 +11,7 @@ from millstream._admin.types import (
 from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
 from millstream._errors import InvalidConfigError, UnknownTopicError, UnsupportedError
-from millstream._units import without_unit
+from millstream.shared.units import without_unit
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb

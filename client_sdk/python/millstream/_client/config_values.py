@@ -10,7 +10,7 @@ from dataclasses import Field, field
 from typing import Any
 
 from millstream._errors import InvalidConfigError
-from millstream._units import Unit, is_number, unit_of
+from millstream.shared.units import Unit, is_number, unit_of
 
 _TRUE = frozenset(("true", "1", "yes", "on"))
 _FALSE = frozenset(("false", "0", "no", "off"))

@@ -3,8 +3,8 @@
 from datetime import timedelta
 
 from millstream._errors import InvalidRequestError
-from millstream._units import parse_duration_ms, reject_months
 from millstream.record.queue_headers import DELAY_MS_MAX
+from millstream.shared.units import parse_duration_ms, reject_months
 
 #: Seconds, a timedelta, or text such as ``"90s"`` and ``"1h30m"``.
 Duration = float | timedelta | str

@@ -5,7 +5,7 @@ from operator import index
 from time import time_ns
 
 from millstream._errors import InvalidRequestError
-from millstream._units import reject_months
+from millstream.shared.units import reject_months
 
 #: A datetime, an age, milliseconds since the Unix epoch, or text such as ``"1h"``,
 #: ``"yesterday 14:00"`` and ``"2026-01-31T12:00"``.
@@ -84,7 +84,7 @@ def _datetime_ms(name: str, time: datetime) -> int:
 
 def _text_ms(name: str, text: str, now_ms: int) -> int:
     # It loads the module for time zones, which most programs do not need.
-    from millstream._units.times import parse_age_or_timestamp_ms
+    from millstream.shared.units.times import parse_age_or_timestamp_ms
 
     try:
         reject_months(text)

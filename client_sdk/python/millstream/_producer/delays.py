@@ -8,9 +8,9 @@ from millstream._client.cluster import TopicInfo
 from millstream._errors import InvalidRequestError
 from millstream._producer.intake import HeadersInput
 from millstream._producer.record_input import as_headers
-from millstream._units.settings import MILLISECONDS
 from millstream.record.columns import RecordHeaders
 from millstream.record.queue_headers import NOT_BEFORE
+from millstream.shared.units.settings import MILLISECONDS
 from millstream.v1 import metadata_service_pb2 as metadata
 
 

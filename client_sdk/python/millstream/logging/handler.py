@@ -14,7 +14,6 @@ from millstream._client.fork import watch_forks
 from millstream._client.options import ProducerOptions
 from millstream._errors import InvalidConfigError
 from millstream._loggers import make_library_loggers_lock_free
-from millstream._units import BYTES, SECONDS
 from millstream.logging.default_spool import NoDefaultSpoolError, default_spool
 from millstream.logging.delivery import import_codecs
 from millstream.logging.destination import Destination
@@ -32,6 +31,7 @@ from millstream.logging.shipper import Shipper, ShipperConfig
 from millstream.logging.shortening import shorten
 from millstream.logging.uncaught import send_uncaught_exceptions
 from millstream.logging.uvicorn_shutdown import is_last_line
+from millstream.shared.units import BYTES, SECONDS
 
 # A line that is too large shrinks to this size, so that a burst of them does not fill the memory.
 _SHORTENED_BYTES = 128 * 1024

@@ -3,10 +3,10 @@
 from collections.abc import Container
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_duration, format_rough_duration
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.wording import clock_error
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.time_formats import format_duration, format_rough_duration
 from millstream_server.search.standing.arrivals.topic import ArrivalReport
 
 _WARNING_MS = 15 * 60_000

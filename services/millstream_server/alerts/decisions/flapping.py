@@ -16,9 +16,9 @@ from itertools import product
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream.shared.units.formats import format_duration
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import RuleState
-from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.standing.windows.model import Key
 
 # A rule flaps if this many of its firings, and this share, closely follow a resolution of their

@@ -28,6 +28,7 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
+from millstream.shared.units.formats import format_duration
 from millstream_metadata.clock.timeline import went_back
 from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
 from millstream_server.alerts.decisions.condition import (
@@ -51,7 +52,6 @@ from millstream_server.alerts.decisions.state import Alert, RuleState, Transitio
 from millstream_server.alerts.decisions.threshold import ThresholdCondition
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
-from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import (
     Key,

@@ -3,16 +3,12 @@
 from collections.abc import Sequence
 from decimal import Decimal
 
+from millstream.shared.units.formats import format_duration, format_rough_duration, format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.alerts.numbers import number_of, plain
 from millstream_server.logs.fields.own_values.line_field import LineField
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import (
-    format_duration,
-    format_rough_duration,
-    format_timestamp,
-)
 from millstream_server.search.statistics.names import parse_statistic
 from millstream_server.search.terms.groups import condition_for
 from millstream_server.search.terms.paired import paired_condition

@@ -14,6 +14,7 @@ from random import Random
 import msgspec
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_server.alerts.delivery.failures import DeliveryFailure
 from millstream_server.alerts.delivery.group_timers import GroupTimers
 from millstream_server.alerts.delivery.outbox import (
@@ -26,7 +27,6 @@ from millstream_server.alerts.delivery.payloads.notification import Destination,
 from millstream_server.alerts.delivery.refreshes import RefreshSchedule
 from millstream_server.alerts.delivery.sender import NotificationSender
 from millstream_server.runtime.system.background_tasks import BackgroundTasks
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()

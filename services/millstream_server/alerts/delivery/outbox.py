@@ -15,10 +15,10 @@ from typing import Protocol
 
 import msgspec
 
+from millstream.shared.wording import counted
 from millstream_server.alerts.delivery.failures import DeliveryFailure
 from millstream_server.alerts.delivery.group_timers import HOLD_MS_MAX
 from millstream_server.alerts.delivery.payloads.notification import Notification
-from millstream_server.runtime.text.quantities import counted
 
 PENDING_MAX = 1000
 AGE_MS_MAX = 24 * 3_600_000

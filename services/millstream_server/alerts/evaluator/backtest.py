@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
+from millstream.shared.units.formats import format_duration, format_timestamp
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import Reason, ServiceError
@@ -18,7 +19,6 @@ from millstream_server.alerts.decisions.status import firing_of
 from millstream_server.alerts.numbers import exact_number, number_of
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.code_spans import listed_as_code
-from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.service import Searches
 from millstream_server.search.standing.reading.series import StandingSeries

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from millstream.shared.wording import counted
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_protocol.v1.alert_evaluator_service_pb2 import GetEvaluationResponse
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
@@ -13,7 +14,6 @@ from millstream_server.cluster.health_rules import (
     describe_ownerless_rules,
 )
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
-from millstream_server.runtime.text.quantities import counted
 
 _NAMED_MAX = 3
 

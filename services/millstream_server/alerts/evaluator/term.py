@@ -13,6 +13,7 @@ from functools import partial
 
 import structlog
 
+from millstream.shared.wording import counted
 from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
@@ -32,7 +33,6 @@ from millstream_server.alerts.storage.erasure_notes import ErasureNotes
 from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.alerts.storage.records import FENCE
 from millstream_server.catalog.permissions import CatalogPermissions
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.standing.service import StandingQueries
 
 _log = structlog.get_logger()

@@ -5,6 +5,7 @@ Of the text of log lines, it has only the values of groups, and the type and fra
 
 import msgspec
 
+from millstream.shared.units.formats import format_timestamp
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_server.alerts.decisions.line_period import (
     BEFORE_SILENCE_MS,
@@ -14,7 +15,6 @@ from millstream_server.alerts.decisions.line_period import (
 from millstream_server.alerts.decisions.state import TransitionEvent
 from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.alerts.kinds import KINDS
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _VERSION = 1
 _KINDS = {

@@ -8,12 +8,12 @@ the one that B came from, the original has kept running, so the user must choose
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.image import INTERNAL_TOPICS
 from millstream_metadata.image_codec import CorruptImageError, decode_image
 from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_server.archive.backup_objects.point import BackupPoint, PointPosition
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 
 class BackupCandidate(NamedTuple):

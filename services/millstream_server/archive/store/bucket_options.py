@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from urllib.parse import urlsplit
 
-from millstream._text.decoding import decode_text, with_line_feeds
-from millstream._text.reporting import check_literal_value
+from millstream.shared.text.decoding import decode_text, with_line_feeds
+from millstream.shared.text.reporting import check_literal_value
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.location import check_endpoint, check_region
 

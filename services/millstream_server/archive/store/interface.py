@@ -8,9 +8,9 @@ from functools import partial
 
 from msgspec import Struct
 
+from millstream.shared.backoff import Backoff
 from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.source import FilePart, UploadedPart, UploadSource
-from millstream_server.runtime.system.backoff import Backoff
 
 TIMEOUT_MS = 20_000
 # How long a request waits for a busy server. A broker soon reports the cause, and retries its work

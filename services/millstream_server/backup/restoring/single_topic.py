@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
 from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES, protecting_queues
@@ -19,7 +20,6 @@ from millstream_server.backup.restoring.topics import (
     missed_partitions,
     retention_changes,
 )
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _UNLIMITED = {"retention.ms": "-1", "retention.bytes": "-1"}
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from copy import deepcopy
 
 from millstream.record.dead_letters import declared_sources, default_dead_letter_topic
+from millstream.shared.wording import counted
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.schemas import SchemaRegistry, content_of, topic_of
 from millstream_protocol.errors import Reason, ServiceError
@@ -22,7 +23,6 @@ from millstream_protocol.v1.schema_record_pb2 import (
     SubjectVersion,
 )
 from millstream_server.backup.restoring.pieces import pieces_of
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.schemas.registry.importing import plan_import
 from millstream_server.schemas.registry.index import IndexedRegistry
 from millstream_server.schemas.registry.limits import check_limits

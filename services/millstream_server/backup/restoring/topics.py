@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
+from millstream.shared.wording import counted
 from millstream_metadata.clock.timeline import ClockJump, Timeline
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import CorruptImageError, decode_image
@@ -19,7 +20,6 @@ from millstream_server.archive.backup_objects.point import BackupPoint, TopicBac
 from millstream_server.archive.backup_objects.schemas import read_schemas
 from millstream_server.archive.manifests.names import BACKUP
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.runtime.text.quantities import counted
 
 # The original may have held elections after the cut. Kafka clients ignore metadata with a lower
 # epoch than they have seen, and detect truncation only after a higher one.

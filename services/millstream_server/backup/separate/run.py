@@ -15,6 +15,7 @@ from typing import NamedTuple
 import structlog
 
 from millstream.record import CorruptBatchError
+from millstream.shared.backoff import Backoff
 from millstream.v1 import backup_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.backup_objects.garbage import (
@@ -59,7 +60,6 @@ from millstream_server.backup.separate.inspection import (
 from millstream_server.backup.separate.locked_garbage import collect_beside_locked
 from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.backup.separate.tickets import RunTicket
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.erased_offsets import ConfirmedErasure
 from millstream_server.storage.model.log_key import LogKey
 

@@ -4,6 +4,8 @@ import asyncio
 from functools import partial
 from typing import Any
 
+from millstream.shared.backoff import Backoff
+from millstream.shared.units.times import parse_timestamp_ms
 from millstream.transport.shielding import shield
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
@@ -21,8 +23,6 @@ from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.system.backoff import Backoff
-from millstream_server.runtime.text.time_formats import parse_timestamp_ms
 from millstream_server.storage.model.errors import StorageError
 
 # Maximum items in one request. Each costs at most one lookup in a file.

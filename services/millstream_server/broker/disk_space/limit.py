@@ -14,6 +14,7 @@ from functools import partial
 
 import structlog
 
+from millstream.shared.wording import format_size
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import disk_service_pb2 as pb
 from millstream_server.broker.disk_space import limit_plan
@@ -26,7 +27,6 @@ from millstream_server.broker.replicas.unsealed import is_in_isr, lasting_bytes
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
 from millstream_server.cluster.fan_out import TOO_OLD
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.text.quantities import format_size
 from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()

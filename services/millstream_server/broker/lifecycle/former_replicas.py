@@ -11,13 +11,13 @@ from collections.abc import Callable
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.log_comparison import comparison_of
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.log.log import Log
 
 _log = structlog.get_logger()

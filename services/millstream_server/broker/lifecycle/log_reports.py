@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # The most logs that the controller accepts in one report.

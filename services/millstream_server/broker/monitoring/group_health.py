@@ -4,14 +4,14 @@ import re
 import shlex
 from collections.abc import Container
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.broker.monitoring.queue_health import capped
 from millstream_server.cluster.fan_out import NO_RESPONSE
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity, is_near_deletion
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, Access
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 _SILENT_NODE = re.compile(rf"(?:broker|coordinator) (\d+) {NO_RESPONSE}")
 

@@ -8,6 +8,8 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from millstream.record.queue_headers import DEAD_LETTER_SUFFIX
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import format_size
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import QUEUE_RETENTION_VERSION
@@ -28,8 +30,6 @@ from millstream_server.broker.monitoring.queue_health import (
 )
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import format_size
-from millstream_server.runtime.text.time_formats import format_duration
 
 # A warning begins when unfinished jobs retain this part of a broker's space.
 _RETAINED_SHARE = 0.1

@@ -7,6 +7,8 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted, format_size
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.topics.queue_retention import QUEUES
@@ -14,8 +16,6 @@ from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
 from millstream_server.cluster.health_rules import WARNING_SHARE, Finding, FindingCode, Severity
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_duration
 
 # How long a deletion is reported.
 _DELETION_MS = 24 * 3_600_000

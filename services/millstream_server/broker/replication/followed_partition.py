@@ -31,6 +31,7 @@ from typing import Any, Protocol
 import structlog
 from google.protobuf.internal.containers import RepeatedCompositeFieldContainer
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
@@ -47,7 +48,6 @@ from millstream_server.broker.replication.follower_rules import (
     truncation_target,
 )
 from millstream_server.broker.state.staleness import Staleness
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.batches.compacted_batches import may_hide_marker
 from millstream_server.storage.model.appends import AppendDone
 from millstream_server.storage.model.epochs import EpochStart

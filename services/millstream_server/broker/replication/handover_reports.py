@@ -11,6 +11,7 @@ from itertools import islice
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import PartitionState
@@ -20,7 +21,6 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.state.partition import Partition
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # The first and the longest interval between checks. Polling keeps handovers out of the code that

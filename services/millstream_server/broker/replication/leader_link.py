@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
@@ -18,7 +19,6 @@ from millstream_server.broker.replication.followed_partition import FollowedPart
 from millstream_server.broker.replication.follower_lane import FollowerLane
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.outlet import Outlet
-from millstream_server.runtime.system.backoff import Backoff
 
 if TYPE_CHECKING:
     from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc

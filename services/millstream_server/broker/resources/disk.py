@@ -12,6 +12,7 @@ from math import inf
 
 import structlog
 
+from millstream.shared.wording import format_size
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.disk_shares import (
@@ -25,7 +26,6 @@ from millstream_server.broker.resources.jobs import JobRunner, run_job
 from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.broker.state.partition import Partition
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.runtime.text.quantities import format_size
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
 from millstream_server.storage.writer import DirectoryWriter

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.topics import key_hash
-from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
     from millstream import Admin, TopicDeletion

@@ -4,7 +4,7 @@ import getpass
 import sys
 from collections.abc import Mapping
 
-from millstream._text.reporting import check_literal_value
+from millstream.shared.text.reporting import check_literal_value
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.properties import with_standard_names
 

@@ -1,7 +1,7 @@
 """Parses the options that take a duration."""
 
+from millstream.shared.units import parse_duration_ms, reject_months
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
 
 
 def duration_ms(option: str, text: str) -> int:

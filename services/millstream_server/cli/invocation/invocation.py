@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream._text.reporting import FILES_LOGGER
+from millstream.shared.text.reporting import FILES_LOGGER
+from millstream.shared.units import parse_duration_ms
 from millstream_server.cli.invocation import credentials, sessions
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
@@ -36,7 +37,6 @@ from millstream_server.cli.invocation.properties import (
     with_variables,
 )
 from millstream_server.runtime.text.control_characters import visible_lines
-from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 if TYPE_CHECKING:
     from millstream import Admin, Consumer, ConsumerConfig, MillstreamError, Producer

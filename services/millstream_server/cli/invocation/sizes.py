@@ -1,6 +1,6 @@
 """Parses the options that take a size, such as ``500MB``."""
 
-from millstream._units import BYTES, Unit
+from millstream.shared.units import BYTES, Unit
 from millstream_server.cli.invocation.failures import UsageError
 
 

@@ -15,9 +15,9 @@ from msgspec import Struct
 from yaml.constructor import SafeConstructor
 from yaml.reader import ReaderError
 
-from millstream._text.decoding import decode_text
-from millstream._text.reporting import warn_once
-from millstream._text.slips import character_slip, line_slip
+from millstream.shared.text.decoding import decode_text
+from millstream.shared.text.reporting import warn_once
+from millstream.shared.text.slips import character_slip, line_slip
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_scalars import ScalarUse, scalar_slips, scalar_value
 

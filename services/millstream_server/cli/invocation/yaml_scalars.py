@@ -14,7 +14,7 @@ import yaml
 from yaml.constructor import SafeConstructor
 from yaml.resolver import Resolver
 
-from millstream._text.slips import escape_slip, pasted_value_slip, query_hint
+from millstream.shared.text.slips import escape_slip, pasted_value_slip, query_hint
 
 _TAG = "tag:yaml.org,2002:"
 _LEADING_ZERO = re.compile(r"[-+]?0[0-9][0-9_]*")

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from millstream_server.runtime.text.time_formats import parse_timestamp_ms
+from millstream.shared.units.times import parse_timestamp_ms
 
 # A topic name and a partition number.
 PartitionId = tuple[str, int]

@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import repeat
 from typing import Any, Protocol
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.records.decoded_output import DecodeBatch, decoded_members, readable
 from millstream_server.cli.records.record_columns import Headers, RecordColumns
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _ESCAPES = {"n": b"\n", "t": b"\t", "r": b"\r", "0": b"\0", "\\": b"\\", "e": b"\x1b"}
 _HEX_DIGITS = 2

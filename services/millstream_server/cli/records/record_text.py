@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import counted
 from millstream_server.cli.records.record_columns import Headers
 from millstream_server.runtime.text.control_characters import UNSAFE, visible
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import DecodedData

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 
+from millstream.shared.units.formats import format_rough_duration, format_timestamp
 from millstream_metadata.clock.decisions import first_plausible, next_to_accept
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
-from millstream_server.runtime.text.time_formats import format_rough_duration, format_timestamp
 
 #: The file in the data folder of a broker that distrusts its clock below metadata version 16.
 MARKER_FILE_NAME = "clock-distrusted"

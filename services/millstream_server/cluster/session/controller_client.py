@@ -12,6 +12,7 @@ import random
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
@@ -19,7 +20,6 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 # A change of the quorum waits for the new node, and then for the acknowledgements of the members.

@@ -14,6 +14,7 @@ import grpc
 import structlog
 from google.protobuf.message import DecodeError
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.image_codec import CorruptImageError
 from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_protocol.errors import Reason, ServiceError
@@ -27,7 +28,6 @@ from millstream_server.cluster.session.known_history import KnownHistory
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.errors import error_of, raise_status
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # This many pulses may be late or lost before the node counts as hung.

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable
 import grpc
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.decisions.version import own_report
 from millstream_metadata.delta import Delta
 from millstream_metadata.image_codec import listener_records
@@ -32,7 +33,6 @@ from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.cluster.session.session_lease import SessionLease
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.errors import error_of, raise_status
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # These errors end the session itself, not only the connection.

@@ -7,6 +7,7 @@ from typing import Any
 import structlog
 
 from millstream.record.batch import SEQUENCE_MODULUS
+from millstream.shared.backoff import Backoff
 from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason
 from millstream_server.coordinator.shards.batches import open_batch, records_in
@@ -16,7 +17,6 @@ from millstream_server.coordinator.shards.state_machine import (
     UnknownRecordError,
 )
 from millstream_server.coordinator.shards.writer import WriteRejected
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # Records replayed before the event loop may run other tasks.

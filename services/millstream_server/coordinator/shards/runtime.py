@@ -19,6 +19,7 @@ from typing import Any
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.shards.batches import fence_batch
@@ -33,7 +34,6 @@ from millstream_server.coordinator.shards.state_machine import (
     StateMachine,
 )
 from millstream_server.coordinator.shards.writer import ShardWriter, WriteRejected
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()

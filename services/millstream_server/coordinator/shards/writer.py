@@ -14,6 +14,7 @@ from collections.abc import Callable
 import structlog
 from msgspec import Struct, field
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import Reason
 from millstream_server.coordinator.shards.config import ShardConfig, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import (
@@ -22,7 +23,6 @@ from millstream_server.coordinator.shards.log_interfaces import (
     WriteAnswer,
     WriteLink,
 )
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.image import Image, NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
@@ -19,7 +20,6 @@ from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.coordinator.transactions.records import Partition, Transaction
 from millstream_server.runtime.network.channels import NodeChannels
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as metadata_pb
@@ -30,7 +31,6 @@ from millstream_server.erasure.passes import (
     is_reconciled,
     remaining_replicas,
 )
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.erased_offsets import (
     NO_OFFSETS,
     ErasedOffsets,

@@ -7,6 +7,7 @@ from functools import partial
 
 import structlog
 
+from millstream.shared.wording import counted
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.broker.archiving.revived_objects import delete_revived
 from millstream_server.archive.broker.state.context import ArchiverContext
@@ -16,7 +17,6 @@ from millstream_server.archive.manifests.names import root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.runtime.text.quantities import counted
 
 _log = structlog.get_logger()
 

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
-from millstream._units import is_number, unit_of
+from millstream.shared.units import is_number, unit_of
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX
 from millstream_server.alerts.evaluator.config import AlertConfig

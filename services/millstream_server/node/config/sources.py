@@ -9,8 +9,8 @@ from typing import Any
 from msgspec import Struct
 from pydantic import ValidationError
 
-from millstream._text.reporting import check_literal_value, warn_once
-from millstream._units import unit_of
+from millstream.shared.text.reporting import check_literal_value, warn_once
+from millstream.shared.units import unit_of
 from millstream_server.node.config.listener_syntax import (
     OVERRIDE_PREFIX,
     override_key_of_variable,

@@ -4,7 +4,7 @@ the configuration can reveal a secret."""
 import hmac
 import secrets
 
-from millstream._text.secret_files import secret_in
+from millstream.shared.text.secret_files import secret_in
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.files.data_folder import DataFolderError
 from millstream_server.runtime.network.node_secret import NodeSecret

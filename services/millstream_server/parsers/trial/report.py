@@ -6,6 +6,8 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import islice, product
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.entries.joining import stands_alone
 from millstream_server.logs.entries.time_conventions import TimeConventions
@@ -28,8 +30,6 @@ from millstream_server.logs.parsers.definitions.times import (
 from millstream_server.logs.parsers.matching import single_rule
 from millstream_server.parsers.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _MATCHED_SAMPLES = 5
 _UNMATCHED_SAMPLES = 3

@@ -6,6 +6,7 @@ from itertools import islice
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
@@ -14,7 +15,6 @@ from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.lasting_limit import LastingLimit
 from millstream_server.queues.state.look_ahead import LookAhead
 from millstream_server.queues.state.stock import READ_AHEAD_MS, Stock
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 _SCAN_WAIT_MS = 5_000

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from millstream._units.settings import MILLISECONDS
+from millstream.shared.units.settings import MILLISECONDS
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.queue_retention import QUEUES, group_ids

@@ -6,6 +6,7 @@ from functools import partial
 from msgspec import Struct
 
 from millstream.record.queue_limits import WORKER_TOPICS_MAX, topic_count_problem
+from millstream.shared.wording import counted
 from millstream.v1.queue_service_pb2 import ReceiveRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import queue_record_pb2 as pb
@@ -21,7 +22,6 @@ from millstream_server.queues.state.settings import (
 )
 from millstream_server.queues.state.slots import Part
 from millstream_server.queues.state.suspects import SuspectWindows
-from millstream_server.runtime.text.quantities import counted
 
 # The id of a topic, and a partition number.
 PartitionKey = tuple[bytes, int]

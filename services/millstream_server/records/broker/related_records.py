@@ -6,6 +6,7 @@ from collections.abc import Collection
 from contextlib import aclosing
 
 from millstream.record import queue_headers
+from millstream.shared.units.formats import format_timestamp
 from millstream.v1 import record_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream.v1.broker_service_pb2 import SubscribedRecord
@@ -15,7 +16,6 @@ from millstream_server.logs.fields.traces.ids import TRACEPARENT_NAME, hexadecim
 from millstream_server.records.copies import origin_of
 from millstream_server.records.progress import FoundLetter
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.service import Searches
 
 # The record is worth showing without the results, well before a client's usual timeout.

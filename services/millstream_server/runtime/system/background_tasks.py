@@ -10,7 +10,7 @@ from contextvars import Context
 
 import structlog
 
-from millstream_server.runtime.system.backoff import Backoff
+from millstream.shared.backoff import Backoff
 
 _FIRST_RESTART_MS = 100
 _RESTART_MS_MAX = 10_000

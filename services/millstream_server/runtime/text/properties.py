@@ -3,8 +3,8 @@
 import re
 from collections.abc import Iterator
 
-from millstream._text.decoding import with_line_feeds
-from millstream._text.slips import character_slip, literal_value_slip
+from millstream.shared.text.decoding import with_line_feeds
+from millstream.shared.text.slips import character_slip, literal_value_slip
 
 _COMMENT = ("#", "!")
 # Whitespace is a separator only after a dotted key, so that a line of prose is an error.

@@ -5,9 +5,9 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from millstream._text.decoding import decode_text, with_line_feeds
-from millstream._text.reporting import warn_once
-from millstream._text.slips import (
+from millstream.shared.text.decoding import decode_text, with_line_feeds
+from millstream.shared.text.reporting import warn_once
+from millstream.shared.text.slips import (
     escape_slip,
     line_slip,
     pasted_value_slip,

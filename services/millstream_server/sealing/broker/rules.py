@@ -3,6 +3,7 @@ may use, without I/O."""
 
 from typing import NamedTuple
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import (
     FIELDS_VERSION,
@@ -13,7 +14,6 @@ from millstream_metadata.metadata_version import (
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.disk_shares import tight_below_bytes
 from millstream_server.logs.parsers.topic_parsers import parsers_for
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind

@@ -1,8 +1,9 @@
 """Checks a `SearchRequest`, and resolves its time range. No I/O."""
 
+from millstream.shared.units import reject_months
+from millstream.shared.units.times import parse_age_or_timestamp_ms
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 from millstream_server.search.gather.position import SearchPosition
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import QueryError, hints_about

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from millstream_server.runtime.text.quantities import counted
+from millstream.shared.wording import counted
 from millstream_server.search.traces.rows import MISSING_SPAN, SPAN, Row
 
 

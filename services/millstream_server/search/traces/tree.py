@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
+from millstream.shared.wording import counted
 from millstream.v1 import search_traces_pb2 as pb
 from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.logs.formats.times import SECOND_NS
 from millstream_server.runtime.text.code_spans import listed_as_code
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.traces.annotations import Event
 from millstream_server.search.traces.clocks import align_children
 from millstream_server.search.traces.deliveries import describe_deliveries, set_idle_times

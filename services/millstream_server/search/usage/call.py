@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
+from millstream.shared.units.formats import format_timestamp
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_usage_pb2 import GetUsageRequest, UsageGroup, UsageSummary
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.gather.request import time_ms_in
 from millstream_server.search.service import Searches
 from millstream_server.search.usage.averages import (

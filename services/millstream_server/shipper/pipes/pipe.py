@@ -6,11 +6,11 @@ from time import monotonic
 from typing import IO
 
 from millstream.logging.line import Headers
+from millstream.shared.wording import counted
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.shipper.delivery.advice import encoding_advice, time_advice
 from millstream_server.shipper.delivery.options import ShipOptions
 from millstream_server.shipper.delivery.parser_feed import ParserFeed

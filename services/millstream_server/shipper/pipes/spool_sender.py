@@ -15,13 +15,13 @@ from millstream.logging.destination import Destination
 from millstream.logging.line import Headers, lines_of
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shipper import Shipper, ShipperConfig
+from millstream.shared.wording import counted
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import ServiceError
 from millstream_server.cli.invocation.failures import EXIT_FAILED, EXIT_OK, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.reader import TextEntry
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.shipper.delivery.options import ShipOptions
 from millstream_server.shipper.pipes.run_marker import RunMarker
 from millstream_server.shipper.pipes.stop_signals import StopSignals

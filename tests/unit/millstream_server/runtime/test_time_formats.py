@@ -4,13 +4,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from millstream_server.runtime.text.time_formats import (
-    format_duration,
-    format_timestamp,
-    parse_age_or_timestamp_ms,
-    parse_duration_ms,
-    parse_timestamp_ms,
-)
+from millstream.shared.units import parse_duration_ms
+from millstream.shared.units.formats import format_duration, format_timestamp
+from millstream.shared.units.times import parse_age_or_timestamp_ms, parse_timestamp_ms
 
 NOW = 1_700_000_000_000
 

@@ -13,9 +13,9 @@ import pytest
 
 from millstream._search.results import count_from_proto
 from millstream.record.schema_ids import VALUE_SCHEMA_HEADER, prefix
+from millstream.shared.units.formats import format_timestamp
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ONLY_EVENTS
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.schemas.decoding import columns
 from millstream_server.schemas.decoding.columns import DecodedColumns
 from millstream_server.search.results.unreadable import UnreadableTally

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream_server.alerts.decisions.observed.consumers import ConsumerKey
 from millstream_server.alerts.decisions.reading import Observation, Reading, unobserved
 from millstream_server.alerts.decisions.state import RuleState
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.standing.windows.model import Key
 
 

@@ -6,6 +6,8 @@ The coordinators judge the partitions. These conditions only compare their resul
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterable, Sequence
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.alerts.decisions.observed.consumers import (
     Backlogs,
@@ -21,8 +23,6 @@ from millstream_server.alerts.decisions.reading import (
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.cluster.health_rules import is_near_deletion
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.standing.windows.model import Key
 
 _Partitions = Sequence[PartitionBacklog]

@@ -4,13 +4,13 @@ import asyncio
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.archive import DeletedTopic
 from millstream_server.archive.broker.rules.conflicts import foreign_heads
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.garbage import GracePeriods
 from millstream_server.archive.manifests.names import HEAD, PartitionFolder, root_of
 from millstream_server.cluster.archive_calls import forget_deleted_topics
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 

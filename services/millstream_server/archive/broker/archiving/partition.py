@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.broker.archiving.garbage_collector import ArchiveGarbageCollector
 from millstream_server.archive.broker.archiving.history_uploader import HistoryUploader
@@ -31,7 +32,6 @@ from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.features.archive import ArchiveStatus
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.erased_offsets import ErasedOffsets
 from millstream_server.storage.model.errors import LogGoneError, StorageError
 

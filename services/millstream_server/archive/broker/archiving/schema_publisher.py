@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_protocol.v1.schema_record_pb2 import SchemaRecord
@@ -12,7 +13,6 @@ from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.manifests.names import root_of
 from millstream_server.archive.schema_objects import encode_schema, schema_name, schemas_folder
 from millstream_server.archive.store.errors import MissingObjectError
-from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 _SCHEMAS_AT_ONCE = 8

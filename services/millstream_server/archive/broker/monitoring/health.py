@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_duration, format_timestamp
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, lacks_default_tiering
@@ -20,8 +22,6 @@ from millstream_server.cluster.health_rules import (
     examples,
     nodes_are,
 )
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 
 
 class _AffectedPartitions(NamedTuple):

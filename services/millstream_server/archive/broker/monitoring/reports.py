@@ -2,12 +2,12 @@
 
 from typing import TYPE_CHECKING
 
+from millstream.shared.units.formats import format_duration
 from millstream.v1 import monitoring_service_pb2 as public
 from millstream_protocol.v1.usage_service_pb2 import ArchiveReport
 from millstream_server.archive.broker.monitoring.progress import ArchiveProgress
 from millstream_server.archive.broker.monitoring.usage import resume_advice
 from millstream_server.broker.features.archive import ArchiveStatus
-from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream_server.archive.broker.reading.lost_objects import LostObject

@@ -11,6 +11,7 @@ from collections.abc import Callable
 import structlog
 from msgspec import Struct
 
+from millstream.shared.backoff import Backoff
 from millstream_metadata.archive import ArchivePointer
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.broker.repairs.offers import send_offer
@@ -32,7 +33,6 @@ from millstream_server.archive.manifests.names import ObjectStem, PartitionFolde
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import archived_end
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 

@@ -6,6 +6,7 @@ from random import Random
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.broker.monitoring.progress import ArchiveProgress
 from millstream_server.archive.broker.state.commits import PointerCommitter
@@ -19,7 +20,6 @@ from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
 

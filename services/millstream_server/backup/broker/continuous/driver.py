@@ -12,6 +12,8 @@ from functools import partial
 
 import structlog
 
+from millstream.shared.backoff import Backoff
+from millstream.shared.wording import counted
 from millstream.v1.monitoring_service_pb2 import RestorableTopic
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
@@ -38,8 +40,6 @@ from millstream_server.backup.broker.rules.schedule import RoundSchedule
 from millstream_server.backup.integrity.defects import defect_problem, first_defect
 from millstream_server.backup.rounds.round import CutSource
 from millstream_server.cluster.backup_calls import report_backup_erased
-from millstream_server.runtime.system.backoff import Backoff
-from millstream_server.runtime.text.quantities import counted
 
 _log = structlog.get_logger()
 # The delay before the first retry, which then doubles up to 16 s.

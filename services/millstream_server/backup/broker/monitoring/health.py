@@ -4,6 +4,8 @@ from collections.abc import Callable, Collection, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream_metadata.backups import unreported_brokers
 from millstream_metadata.clock.timeline import Timeline
@@ -17,8 +19,6 @@ from millstream_server.cluster.health_rules import (
     examples,
     nodes_are,
 )
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 # One round may fail without a warning. With the default interval, this is five minutes.
 _OVERDUE_INTERVALS = 2.5

@@ -12,6 +12,7 @@ from functools import partial
 
 import structlog
 
+from millstream.shared.backoff import Backoff
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_server.archive.store.errors import StoreError
@@ -21,7 +22,6 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.backup_calls import report_restores
 from millstream_server.runtime.system.background_tasks import BackgroundTasks
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import LogChangedError, LogGoneError, StorageError

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from functools import partial
 
+from millstream.shared.units.formats import format_timestamp
 from millstream.v1 import restore_service_pb2 as pb
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.decisions.topics import check_restorable
@@ -32,7 +33,6 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.catalog.optimistic_writes import ATTEMPTS_MAX, keeps_changing
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.schemas.serving.store import ConfirmSchemas
 
 

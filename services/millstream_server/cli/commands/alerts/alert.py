@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.commands.alerts import options, reports
 from millstream_server.cli.commands.alerts.destination_options import (
@@ -32,7 +33,6 @@ from millstream_server.cli.invocation.names import (
 )
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
 
 _TEST_TIMEOUT_S = 600

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream._text.decoding import decode_text, with_line_feeds
-from millstream._text.secret_files import secret_in
+from millstream.shared.text.decoding import decode_text, with_line_feeds
+from millstream.shared.text.secret_files import secret_in
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.invocation.failures import UsageError

@@ -7,10 +7,11 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream.shared.units import parse_duration_ms
+from millstream.shared.units.formats import format_duration
 from millstream_server.cli.invocation.durations import duration_ms, duration_or_zero_ms
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_alert, complete_destination
-from millstream_server.runtime.text.time_formats import format_duration, parse_duration_ms
 
 NO_LINE_CONDITION = (
     "say when the rule fires, with exactly one of --above N, --silence and --new-pattern"

@@ -5,6 +5,8 @@ from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream_server.alerts.delivery.payloads.text import forget_hint
 from millstream_server.alerts.kinds import LINE_KINDS
 from millstream_server.alerts.pattern_ids import unnamed_pattern
@@ -16,8 +18,6 @@ from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
 from millstream_server.cluster.health_rules import Severity
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream import (

@@ -5,11 +5,11 @@ from typing import Annotated
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted, format_size
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.server_extra import require_server
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _PROBLEMS_SHOWN = 20
 

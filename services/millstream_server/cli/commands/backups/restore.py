@@ -7,6 +7,8 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import format_size
 from millstream_server.cli.commands.backups.backup import checked_url
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
@@ -17,8 +19,6 @@ from millstream_server.cli.invocation.failures import (
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cluster.health_rules import FindingCode
-from millstream_server.runtime.text.quantities import format_size
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _COLUMNS = (
     Column("Topic", "name"),

@@ -7,6 +7,8 @@ import shlex
 from collections.abc import Callable
 from pathlib import Path
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.topics.tiering import is_tiered
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.backup_objects.loader import BackupLoader
@@ -24,8 +26,6 @@ from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.node.config.sources import RESTORE_FILE
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 
 def prepare_folder(invocation: Invocation, url: str, choice: str, folder: Path) -> None:

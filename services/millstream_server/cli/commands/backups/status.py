@@ -2,12 +2,12 @@
 
 from typing import TYPE_CHECKING
 
+from millstream.shared.units.formats import format_duration, format_timestamp
+from millstream.shared.wording import format_size
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.invocation.failures import Finished
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.runtime.text.quantities import format_size
-from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 
 if TYPE_CHECKING:
     from millstream import BackupStatus

@@ -4,11 +4,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream.shared.units.formats import format_rough_duration
+from millstream.shared.wording import counted
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cluster.clock.health import describe_step
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_rough_duration
 
 if TYPE_CHECKING:
     from millstream import Admin

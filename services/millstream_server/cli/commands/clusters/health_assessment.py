@@ -4,6 +4,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream_server.cluster.health_rules import (
     GROUP_FINDINGS,
     ClusterCounts,
@@ -13,8 +15,6 @@ from millstream_server.cluster.health_rules import (
     not_responding,
     worst,
 )
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream import ClusterHealth, HealthFinding

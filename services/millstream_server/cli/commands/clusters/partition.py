@@ -6,14 +6,14 @@ from typing import Annotated, Any
 
 import typer
 
-from millstream._units import BYTES_PER_SECOND
+from millstream.shared.units import BYTES_PER_SECOND
+from millstream.shared.wording import counted
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.sizes import parse_size
 from millstream_server.cli.records.positions import PartitionId
-from millstream_server.runtime.text.quantities import counted
 
 _PARTITIONS = Annotated[
     list[str] | None,

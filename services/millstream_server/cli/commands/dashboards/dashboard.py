@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
@@ -15,7 +16,6 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_dashboard
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 if TYPE_CHECKING:

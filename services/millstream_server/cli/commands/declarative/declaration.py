@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, field
 
 from millstream import Acl, Parser, Policy, TopicInfo
-from millstream._units import without_unit
+from millstream.shared.units import without_unit
 from millstream_metadata.security.acls import normalized_host
 from millstream_metadata.security_records import ITEMS_MAX
 from millstream_server.cli.commands.alerts.options import split

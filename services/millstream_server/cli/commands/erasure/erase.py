@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from millstream.shared.units import parse_duration_ms
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_server.cli.commands.erasure import reports
 from millstream_server.cli.commands.erasure.client import ErasureClient, connect
@@ -13,7 +14,6 @@ from millstream_server.cli.commands.logs import arguments
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 _POLL_S = 0.25
 # The command reports a problem once it has lasted this long.

@@ -3,11 +3,11 @@
 from itertools import filterfalse
 from typing import Any
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 _COLUMNS = (
     Column("erasure", "number", right=True),

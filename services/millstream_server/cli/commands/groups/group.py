@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.groups import lag_report
 from millstream_server.cli.commands.groups.reset_plan import is_chosen, parse_topic_choice
@@ -14,7 +15,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.suggestions import suggest_topic
-from millstream_server.runtime.text.quantities import counted
 
 _GROUP = Annotated[
     str,

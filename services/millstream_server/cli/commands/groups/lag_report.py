@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from math import ceil
 from typing import TYPE_CHECKING, Any
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.output import Column
 from millstream_server.cluster.health_rules import is_near_deletion
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream import Admin, GroupLag, PartitionLag

@@ -6,7 +6,9 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from millstream._text.decoding import decode_text
+from millstream.shared.text.decoding import decode_text
+from millstream.shared.units import parse_duration_ms
+from millstream.shared.units.times import parse_timestamp_ms
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.groups.offset_file import parse_offsets
 from millstream_server.cli.commands.groups.one_partition import (
@@ -29,7 +31,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.runtime.text.time_formats import parse_duration_ms, parse_timestamp_ms
 
 _COLUMNS = (
     Column("topic", "topic"),

@@ -4,6 +4,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.groups.one_partition import (
     IF_COMMITTED,
@@ -19,8 +21,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.records.decoded_output import table_cell
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:
     from millstream import Admin, SkippedRecord, SkipPreview, SkipResult, TopicPartition

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.units import parse_duration_ms, reject_months
+from millstream.shared.units.formats import format_duration
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security.lifetimes import time_text
@@ -18,11 +20,6 @@ from millstream_server.cli.invocation.names import (
 )
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.runtime.text.time_formats import (
-    format_duration,
-    parse_duration_ms,
-    reject_months,
-)
 
 if TYPE_CHECKING:
     from millstream import HangingTransaction, TransactionInfo

@@ -10,9 +10,10 @@ from typing import Annotated
 
 import typer
 
+from millstream.shared.units import reject_months
+from millstream.shared.units.times import parse_age_or_timestamp_ms
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_topic
-from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 Topics = Annotated[

@@ -6,10 +6,10 @@ from itertools import chain
 
 from millstream import SearchHit
 from millstream._search.lost_bytes import LostBytes
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.hit_writers import HitWriter, JsonWriter, line_writer
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.session import SearchSession
-from millstream_server.runtime.text.quantities import counted
 
 _HITS_PER_WRITE = 1000
 

@@ -14,6 +14,7 @@ from msgspec.structs import astuple
 
 from millstream.record import CODEC_NAMES, BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, SEQUENCE_MODULUS
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.archive.manifests.names import ObjectStem
 from millstream_server.cli.commands.nodes.segments.evicted import evicted_offsets
 from millstream_server.cli.commands.nodes.segments.inspection import InspectedBatch, inspect_segment
@@ -35,7 +36,6 @@ from millstream_server.cli.invocation.output import Column, ProgressBar, Table
 from millstream_server.cli.records.record_columns import columns_of
 from millstream_server.cli.records.record_format import RecordFormat
 from millstream_server.cli.records.record_output import RecordWriter
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import is_marker, read_marker
 from millstream_server.storage.sealed.placeholders import is_placeholder

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import counted
 from millstream_server.cli.invocation.output import Output
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import PolicyEffect

@@ -3,13 +3,13 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import wrapped_for
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import ParserInfo, ParserSample, ParserTrial

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import counted, format_size
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.rendering.terminal_text import clipped, width_of
@@ -13,7 +14,6 @@ from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_fo
 from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.masked_values import masked_values
-from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyChanges, PolicyExample, PolicyInfo, PolicyTrial

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.policies import reports
 from millstream_server.cli.commands.policies.time_limits import PREVIEW_S, limit_s
 from millstream_server.cli.invocation.invocation import Invocation, properties_of
 from millstream_server.cli.invocation.properties import BOOTSTRAP
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyTrial

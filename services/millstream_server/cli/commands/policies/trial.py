@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.arguments import time_range_of
 from millstream_server.cli.commands.policies import options, reports
@@ -16,7 +17,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_policy, complete_topic
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.invocation.wrapping import terminal_width
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 # The most that a broker accepts.

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.groups import reset as group_reset
 from millstream_server.cli.commands.groups.reset_plan import ResetTarget, parse_topic_choice
@@ -14,7 +15,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import Admin, OffsetSpec, QueueInfo

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.queues.arguments import QUEUE, SOURCE_TOPIC
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.records.decoded_output import table_cell
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:
     from millstream import DeadLetter, QueueInfo

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.queues.arguments import QUEUE
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream import QueueInfo, QueueSetting

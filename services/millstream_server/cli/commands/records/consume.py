@@ -10,6 +10,8 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.units.times import parse_age_or_timestamp_ms
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.gateway import COMMITTED, UNCOMMITTED
@@ -28,7 +30,6 @@ from millstream_server.cli.records.positions import (
 from millstream_server.cli.records.record_columns import RecordColumns, columns_of
 from millstream_server.cli.records.record_format import RecordFormat, unescape
 from millstream_server.cli.records.record_output import RecordWriter, enlarge_pipe
-from millstream_server.runtime.text.time_formats import format_timestamp, parse_age_or_timestamp_ms
 from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
 
 DEFAULT_FORMAT = "%v\\n"

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any, BinaryIO
 
-from millstream._text.decoding import MARK_BYTES_MAX, marked_encoding
+from millstream.shared.text.decoding import MARK_BYTES_MAX, marked_encoding
 
 _WAIT_S = 0.25
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.records.record_input import parse_headers
@@ -20,7 +21,6 @@ from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.records.record_format import content_object, record_object
 from millstream_server.cli.records.record_text import content_lines, labelled
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:
     from millstream import DecodedData, RecordDescription, RecordPlace, TopicReaders

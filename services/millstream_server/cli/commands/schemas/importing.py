@@ -21,6 +21,7 @@ from millstream import (
     SchemaVersion,
     UnknownResourceError,
 )
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.schemas import import_plan, options
 from millstream_server.cli.commands.schemas.import_plan import VersionKey, by_place, label_of
 from millstream_server.cli.commands.schemas.permissions import check_allowed
@@ -28,7 +29,6 @@ from millstream_server.cli.invocation.failures import CommandError, exit_code_of
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import wrapped_for
-from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import Admin

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from millstream._text.decoding import decode_text, with_line_feeds
+from millstream.shared.text.decoding import decode_text, with_line_feeds
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 
 _TYPES = ("AVRO", "PROTOBUF", "JSON")

@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from millstream._text.secret_files import secret_in
+from millstream.shared.text.secret_files import secret_in
 from millstream_server.cli.commands.schemas.source_registry import SourceRegistry
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.network.http_client import tls_context

@@ -2,8 +2,8 @@
 
 from datetime import UTC, datetime
 
+from millstream.shared.units import parse_duration_ms, reject_months
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
 
 _LIFETIME_MS_MAX = 36_500 * 86_400_000
 

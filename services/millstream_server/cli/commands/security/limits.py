@@ -4,7 +4,7 @@ import re
 from contextlib import suppress
 from difflib import get_close_matches
 
-from millstream._units import BYTE_UNITS, unit_of
+from millstream.shared.units import BYTE_UNITS, unit_of
 from millstream_server.cli.invocation.failures import UsageError
 
 _VALUE = re.compile(r"(\d+(?:\.\d+)?)\s*(.*)", re.ASCII)

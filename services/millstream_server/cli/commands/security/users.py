@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from millstream._text.decoding import decode_text
-from millstream._text.reporting import check_literal_value
+from millstream.shared.text.decoding import decode_text
+from millstream.shared.text.reporting import check_literal_value
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output

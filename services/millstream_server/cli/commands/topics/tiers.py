@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.topics.deleted_records import numbered
-from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream import Admin, ArchiveUsage, PartitionUsage, TopicUsage

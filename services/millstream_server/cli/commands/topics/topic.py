@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.wording import format_size
 from millstream_metadata.topics import key_hash
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.topics import config as topic_config
@@ -20,7 +21,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
-from millstream_server.runtime.text.quantities import format_size
 
 if TYPE_CHECKING:
     from millstream import Admin, TopicUsage

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.topics import tiers
 from millstream_server.cli.commands.topics.deleted_records import (
@@ -26,8 +28,6 @@ from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.positions import StartPosition, parse_partitions, parse_start
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:
     from millstream import Admin

@@ -5,6 +5,7 @@ from collections.abc import Collection, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream.shared.wording import counted
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.offset_changes import (
     delete_offsets,
@@ -24,7 +25,6 @@ from millstream_server.coordinator.groups.state.records import (
     Partitions,
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
-from millstream_server.runtime.text.quantities import counted
 
 
 class GroupSummary(Struct, frozen=True):

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream.shared.wording import counted
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.handlers.reconciliation import check_member_epoch
@@ -39,7 +40,6 @@ from millstream_server.coordinator.groups.state.sessions import (
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
-from millstream_server.runtime.text.quantities import counted
 
 # Space to reserve in a record for the id that a new member is about to get.
 _NEW_MEMBER_ID_BYTES = 64

@@ -6,6 +6,7 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
+from millstream.shared.wording import counted
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.groups.handlers.added_partitions import added_without_offset
@@ -45,7 +46,6 @@ from millstream_server.coordinator.groups.state.records import (
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
-from millstream_server.runtime.text.quantities import counted
 
 _log = structlog.get_logger()
 # A record that changes nothing. The group with the empty id never has members, so it has no

@@ -11,6 +11,7 @@ from datetime import tzinfo
 from itertools import compress, groupby
 from operator import attrgetter
 
+from millstream.shared.backoff import Backoff
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.topics.topic_config import TimestampBounds
 from millstream_protocol.errors import Reason, ServiceError
@@ -25,7 +26,6 @@ from millstream_server.logs.ingestion.writer import LineSource, LineStore
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.account import WRITING, Account
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.security.serving.guard import Guard
 

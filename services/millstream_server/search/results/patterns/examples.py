@@ -8,8 +8,8 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 
+from millstream.shared.wording import counted
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.results.patterns.tally import Example, SignatureTally
 
 

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from millstream.shared.wording import counted
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.patterns.clustering import Steps, clusters_of, template_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.trends import interval_for
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.results.patterns.line_patterns import CAPTURE, widened
 from millstream_server.search.results.patterns.table import SignatureTable
 from millstream_server.search.results.patterns.tally import SignatureTally

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from millstream.shared.wording import counted
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse, SearchProgress, SearchRequest
 from millstream_protocol.errors import Reason, ServiceError
@@ -14,7 +15,6 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
 from millstream_server.logs.patterns.clustering import Steps, clusters_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.trends import interval_for
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.gather.request import check_query, starting_position, time_ms_in
 from millstream_server.search.results.patterns.changes import rise_of, with_new_apart
 from millstream_server.search.results.patterns.conditions import (

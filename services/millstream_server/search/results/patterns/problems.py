@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
+from millstream.shared.wording import counted
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest, SignatureCount
 from millstream_server.logs.patterns.clustering import Steps
 from millstream_server.logs.patterns.problems import MAY_BE_ERROR, problem_of
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.language.parser import with_condition
 from millstream_server.search.results.patterns.conditions import PatternGroup
 from millstream_server.search.results.patterns.links import LinkedLines, TraceLinks

@@ -2,8 +2,8 @@
 
 import pytest
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome, may_matter
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from tests.fakes.alert_world import START_MS, STEP_MS, World
 

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from millstream.shared.backoff import Backoff
 from millstream_server.alerts.delivery.failures import RETRY_AFTER_MS_MAX, failure_of
 from millstream_server.alerts.delivery.outbox import (
     AGE_MS_MAX,
@@ -11,7 +12,6 @@ from millstream_server.alerts.delivery.outbox import (
     PENDING_MAX,
     NotificationOutbox,
 )
-from millstream_server.runtime.system.backoff import Backoff
 from tests.fakes.notifications import TIME_MS, notification
 
 FIRING, RESOLVED, OTHER = notification(), notification(status="resolved"), notification("other")

@@ -23,13 +23,13 @@ from millstream import (
     Producer,
     UnknownTopicError,
 )
+from millstream.shared.units.formats import format_timestamp
 from millstream.testing import Cluster
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.alert_service_pb2_grpc import AlertServiceStub
 from millstream_server.alerts.decisions import machine, new_pattern, silence
 from millstream_server.alerts.delivery.payloads.text import iso_time
 from millstream_server.alerts.evaluator import backtest, pattern_names, publisher, rule_runner, term
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.standing.arrivals import clocks
 from millstream_server.search.standing.arrivals import topic as arrivals
 from tests.fakes.webhook import Webhook

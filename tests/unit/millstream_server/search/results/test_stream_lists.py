@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_metadata.metadata_version import DRILLDOWN_VERSION, LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.fields.loki.streams import PushedStream
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.search.logql.calls import lists

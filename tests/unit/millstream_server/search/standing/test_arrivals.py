@@ -5,11 +5,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import ClockJump
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.arrivals.topic import (
     ArrivalReport,

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from millstream.record import build_batch
-from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.search.results.standing.old_lines import stated_age_ms
 from tests.fakes.standing_cluster import START_MS, outcome
 from tests.fakes.stored_batches import placed

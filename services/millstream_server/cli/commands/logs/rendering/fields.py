@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from difflib import get_close_matches
 
 from millstream import FieldList, FieldSummary, FieldValue
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.terminal_text import (
     BOLD,
     CYAN,
@@ -17,7 +18,6 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
 )
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted
 
 _GAP = "  "
 _MEMBERS_MAX = 8

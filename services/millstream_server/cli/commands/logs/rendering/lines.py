@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from millstream._search.local_buckets import local
 from millstream._search.results import exception_titles, standard_level
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.commands.logs.rendering.highlights import Highlights
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.commands.logs.rendering.local_time import zone_name
@@ -33,7 +34,6 @@ from millstream_server.logs.fields.traces.spans import is_received_span
 from millstream_server.logs.formats.level_names import RANKS
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:
     from millstream import CoreFields, SearchHit

@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import counted, format_size
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.rendering.terminal_text import (
     CYAN,
@@ -14,7 +15,6 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
 )
 from millstream_server.runtime.text.code_spans import listed_as_code
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
     from millstream import SearchProgress

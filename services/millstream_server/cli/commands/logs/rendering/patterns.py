@@ -6,6 +6,7 @@ from dataclasses import asdict
 
 from millstream import LogPattern, PatternList, Problem
 from millstream._search.local_buckets import local
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.rendering.sparkline import sparkline
@@ -21,7 +22,6 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     wrapped,
 )
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted
 
 _TREND_WIDTH_MAX = 25
 _EXAMPLE_WIDTH_MIN = 20

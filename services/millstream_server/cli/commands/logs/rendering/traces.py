@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from millstream import Trace, TraceEvent, TraceLink, TraceRow
 from millstream._search.local_buckets import local
+from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.rendering.terminal_text import (
@@ -24,8 +26,6 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
 from millstream_server.cli.commands.logs.rendering.trace_highlights import highlights
 from millstream_server.logs.formats.level_names import RANKS
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import counted
-from millstream_server.runtime.text.time_formats import format_duration
 
 _NS_PER_MS = 1_000_000
 _WIDTH_MIN = 50

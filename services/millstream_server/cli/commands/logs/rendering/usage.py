@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator
 
 from millstream import LogUsage, UsageGroup
+from millstream.shared.wording import format_size
 from millstream_server.cli.commands.logs.rendering.counts import value_label
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.rendering.sparkline import sparkline
@@ -18,7 +19,6 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     width_of,
 )
 from millstream_server.runtime.text.control_characters import visible
-from millstream_server.runtime.text.quantities import format_size
 
 _GAP = "  "
 _LABEL_WIDTH_MIN = 12

@@ -3,7 +3,7 @@
 from datetime import datetime
 
 from millstream._client.moments import epoch_ms
-from millstream_server.runtime.text.time_formats import parse_timestamp_ms
+from millstream.shared.units.times import parse_timestamp_ms
 
 
 def test_the_first_skipped_time_is_the_moment_of_the_change():

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.commands.nodes.local.sample.orders import Order
 from millstream_server.cli.commands.nodes.local.sample.requests import (
     SampleEvent,
@@ -16,7 +17,6 @@ from millstream_server.cli.commands.nodes.local.sample.requests import (
     deployment,
 )
 from millstream_server.cli.commands.nodes.local.sample.spans import SampleSpan, lines_of_spans
-from millstream_server.runtime.text.time_formats import format_timestamp
 
 # The manual searches for this request, which fails during the incident.
 EXAMPLE_REQUEST_ID = "7f3a"

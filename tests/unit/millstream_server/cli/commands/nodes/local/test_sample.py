@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from millstream import Admin, Consumer, OffsetSpec, Producer, Topic, TopicPartition
+from millstream.shared.units.times import parse_timestamp_ms
 from millstream.testing import Cluster
 from millstream_server.cli.commands.nodes.local.sample.feed import SampleFeed
 from millstream_server.cli.commands.nodes.local.sample.orders import Order
@@ -20,7 +21,6 @@ from millstream_server.cli.commands.nodes.local.sample.traffic import (
     sample_lines,
 )
 from millstream_server.cli.invocation.output import Output
-from millstream_server.runtime.text.time_formats import parse_timestamp_ms
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from millstream_server.runtime.system.backoff import Backoff
+from millstream.shared.backoff import Backoff
 
 
 def test_delays_double_up_to_the_limit_and_begin_again_after_a_success():

@@ -1,7 +1,7 @@
 """Reads the files that hold one token, key or other secret."""
 
-from millstream._text.decoding import decode_text, with_line_feeds
-from millstream._text.reporting import check_literal_value
+from millstream.shared.text.decoding import decode_text, with_line_feeds
+from millstream.shared.text.reporting import check_literal_value
 
 
 def secret_in(data: bytes, source: str) -> str:

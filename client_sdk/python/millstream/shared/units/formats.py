@@ -1,19 +1,8 @@
-"""Parses points in time and durations as people write them. The current time is an argument."""
+"""Formats points in time and durations for people."""
 
 from datetime import UTC, datetime
 
-from millstream._units import UNITS_MS, parse_duration_ms, reject_months
-from millstream._units.times import parse_age_or_timestamp_ms, parse_timestamp_ms
-
-__all__ = [
-    "format_duration",
-    "format_rough_duration",
-    "format_timestamp",
-    "parse_age_or_timestamp_ms",
-    "parse_duration_ms",
-    "parse_timestamp_ms",
-    "reject_months",
-]
+from millstream.shared.units.grammar import UNITS_MS
 
 
 def format_duration(duration_ms: int) -> str:

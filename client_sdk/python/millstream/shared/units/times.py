@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from millstream._units.grammar import parse_duration_ms
+from millstream.shared.units.grammar import parse_duration_ms
 
 _DAYS = {"today": 0, "yesterday": -1}
 # Numbers in this range are Unix times in seconds, from 1973 to 5138. As milliseconds they would all

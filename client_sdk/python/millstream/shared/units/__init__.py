@@ -4,8 +4,8 @@ The SDK, the nodes and the command line share it. A setting's name determines it
 new setting accepts the grammar without a declaration. A plain number keeps that unit, as in Kafka.
 """
 
-from millstream._units.grammar import BYTE_UNITS, UNITS_MS, parse_duration_ms, reject_months
-from millstream._units.settings import (
+from millstream.shared.units.grammar import BYTE_UNITS, UNITS_MS, parse_duration_ms, reject_months
+from millstream.shared.units.settings import (
     BYTES,
     BYTES_PER_SECOND,
     SECONDS,

@@ -2,7 +2,13 @@
 
 from typing import NamedTuple
 
-from millstream._units.grammar import BYTE_UNITS, CAPITAL_M, UNITS_MS, exact_duration_ms, size_bytes
+from millstream.shared.units.grammar import (
+    BYTE_UNITS,
+    CAPITAL_M,
+    UNITS_MS,
+    exact_duration_ms,
+    size_bytes,
+)
 
 # Longer than any value that fits into 64 bits, and too short to overflow a float.
 _VALUE_CHARACTERS_MAX = 100

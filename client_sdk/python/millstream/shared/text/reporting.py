@@ -3,7 +3,7 @@
 from functools import lru_cache
 
 from millstream._loggers import get_logger
-from millstream._text.slips import literal_value_slip
+from millstream.shared.text.slips import literal_value_slip
 
 FILES_LOGGER = "millstream.files"
 _log = get_logger(FILES_LOGGER)

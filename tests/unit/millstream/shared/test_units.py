@@ -13,8 +13,8 @@ import pytest
 
 from millstream import InvalidConfigError, ProducerConfig
 from millstream._client.config import CLIENTS
-from millstream._units import unit_of, without_unit
 from millstream.logging import MillstreamHandler
+from millstream.shared.units import unit_of, without_unit
 from millstream_metadata.security.quotas import QUOTA_KEYS
 from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import ServiceError
