@@ -52,12 +52,17 @@ final class Commits {
             current.stream()
                 .allMatch(one -> one.progress.toCommit == null || one.progress.isCommitted(one)));
     for (Origin one : current(current)) {
-      if (!one.progress.isCommitted(one)) {
+      if (!one.progress.isCommitted(one) && !announcesRevocation(one.progress.commitError)) {
         throw one.progress.commitError;
       }
     }
     return current.size() == records.size()
         && current.stream().allMatch(one -> one.progress.isCommitted(one));
+  }
+
+  /** Returns whether an operator has reset the partition's offset, or deleted its topic. */
+  private static boolean announcesRevocation(MillstreamException error) {
+    return error.is("INVALID_COMMIT_OFFSET", "UNKNOWN_TOPIC");
   }
 
   /** Omits the records from before a revocation, loss or seek of their partition. */

@@ -34,6 +34,8 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
 
 @Timeout(60)
 class ConsumerTest {
@@ -119,6 +121,15 @@ class ConsumerTest {
         SessionCommitResult.newBuilder().addResults(OffsetCommitResult.getDefaultInstance());
     commit.answers().onNext(SessionResponse.newBuilder().setCommitResult(stored).build());
     return commit.request().getCommit().getOffsets(0);
+  }
+
+  private void rejectCommit(ErrorReason reason) throws InterruptedException {
+    var result =
+        SessionCommitResult.newBuilder()
+            .addResults(OffsetCommitResult.newBuilder().setError(reason));
+    next(SessionRequest::hasCommit)
+        .answers()
+        .onNext(SessionResponse.newBuilder().setCommitResult(result).build());
   }
 
   private static String reasonOfPoll(Consumer consumer) {
@@ -215,11 +226,7 @@ class ConsumerTest {
     var builder = member().set("auto.offset.reset", "latest").set("enable.auto.commit", false);
     try (var _ = builder.build()) {
       assign(admit(HOUR_MS));
-      var rejected = OffsetCommitResult.newBuilder().setError(ErrorReason.ERROR_REASON_UNSUPPORTED);
-      var result = SessionCommitResult.newBuilder().addResults(rejected);
-      next(SessionRequest::hasCommit)
-          .answers()
-          .onNext(SessionResponse.newBuilder().setCommitResult(result).build());
+      rejectCommit(ErrorReason.ERROR_REASON_UNSUPPORTED);
       var repeat = next(SessionRequest::hasCommit);
       assertTrue(broker.subscriptions.isEmpty());
       long offset = store(repeat).getOffset();
@@ -285,6 +292,23 @@ class ConsumerTest {
       var records = consumer.poll(LONG);
       var commit = inThread(() -> assertFalse(consumer.commit(records)));
       next(SessionRequest::hasCommit).refuse("UNKNOWN_MEMBER", "NEVER");
+      commit.join();
+    }
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"ERROR_REASON_INVALID_COMMIT_OFFSET", "ERROR_REASON_UNKNOWN_TOPIC"})
+  void leavesOutRecordsWhoseOffsetWasResetOrWhoseTopicWasDeleted(ErrorReason reason)
+      throws InterruptedException {
+    try (var consumer = member().set("enable.auto.commit", false).build()) {
+      admitWithTwoRecords();
+      var records = consumer.poll(LONG);
+      var commit = inThread(() -> assertFalse(consumer.commit(records)));
+      rejectCommit(reason);
+      commit.join();
+      commit =
+          inThread(() -> assertThrows(MillstreamException.class, () -> consumer.commit(records)));
+      rejectCommit(ErrorReason.ERROR_REASON_UNSUPPORTED);
       commit.join();
     }
   }
