@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { crc32 } from "node:zlib";
 import { KeyPartitioner } from "@millstream/client/v1/metadata_service_pb";
-import { FakeBroker, refusal, topic } from "./fake_broker.js";
+import { eventually, FakeBroker, refusal, topic } from "./fake_broker.js";
 
 const record = { topic, value: "v" };
 
@@ -99,6 +99,24 @@ test("follows the hash of a recreated topic that has accepted a keyless record",
   fake.topicId = new Uint8Array(16).fill(1);
   fake.keyPartitioner = KeyPartitioner.MURMUR2;
   await producer.send({ ...record, partition: crc32("a") % 7 });
+  assert.equal((await producer.send({ ...record, key: "a" })).partition, 5);
+});
+
+test("follows the hash of a topic that is recreated between two attempts of a first batch", async (t) => {
+  const fake = await FakeBroker.start(t);
+  fake.partitions = 7;
+  const producer = fake.producer();
+  await producer.send({ ...record, partition: 0 });
+  fake.onPublish = () => {
+    fake.onPublish = () => {};
+    fake.topicId = new Uint8Array(16).fill(1);
+    fake.keyPartitioner = KeyPartitioner.MURMUR2;
+    // The refreshed metadata arrives only after the next attempt has begun.
+    const requests = () => fake.published.length + fake.offsetQueries.length;
+    const before = requests();
+    fake.onDescribe = () => eventually(() => requests() > before);
+    throw refusal("NOT_LEADER", "AFTER_REFRESH");
+  };
   assert.equal((await producer.send({ ...record, key: "a" })).partition, 5);
 });
 

@@ -70,7 +70,8 @@ export class Publisher {
     if (!this.#unsure) {
       if (this.placement.outdated) throw new TopicRecreated(topic);
       if (this.#predatesRestore) this.#endEpoch();
-      if (!this.#topicChecked && batch.some((one) => one.hashedFromCache)) {
+      const mustCheck = !this.#topicChecked || this.#sequence === 0;
+      if (mustCheck && batch.some((one) => one.hashedFromCache)) {
         await this.#checkTopicId(signal);
       }
     }
@@ -113,7 +114,7 @@ export class Publisher {
 
   /**
    * Publish names no topic id. A recreated topic, whose keys may belong in other partitions,
-   * rejects every sequence number except the first, so an epoch needs this check only once.
+   * rejects every sequence number except the first, so later batches need this check only once.
    */
   async #checkTopicId(signal: AbortSignal): Promise<void> {
     const { cluster, topic, partition } = this;
