@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 from millstream._client.config import ClientConfig
+from millstream._client.state_folder import STATE_VARIABLE, state_folder
 
 # The folder's name appears on stderr, so guessing a token from it must be slow.
 _HASH_ROUNDS = 10_000
@@ -28,13 +29,14 @@ def default_spool(topic: str, client: ClientConfig) -> Path:
     public = json.dumps([topic, client.uses_tls, client.username, *paths])
     token = client.password if client.username == "token" else client.token
     name = hashlib.pbkdf2_hmac("sha256", token.encode(), public.encode(), _HASH_ROUNDS, 16).hex()
-    return Path(_state_folder(), "millstream", "logging", name)
+    return _absolute_state_folder() / "logging" / name
 
 
-def _state_folder() -> str:
-    if os.path.isabs(state := os.environ.get("XDG_STATE_HOME", "")):
-        return state
+def _absolute_state_folder() -> Path:
+    """Ignore a relative variable, because an application may change its working directory."""
+    if os.path.isabs(os.environ.get(STATE_VARIABLE, "")):
+        return state_folder(os.environ)
     home = os.path.expanduser("~")
     if not (os.path.isabs(home) and os.path.isdir(home)):
         raise NoDefaultSpoolError("the user has no home folder")
-    return os.path.join(home, ".local", "state")
+    return state_folder({})

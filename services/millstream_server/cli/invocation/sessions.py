@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from millstream._client.state_folder import state_folder
 from millstream_server.cli.invocation.properties import BOOTSTRAP
 
 _TOKEN_FILE = "token.file"
@@ -71,8 +72,7 @@ def _addresses(bootstrap_servers: str) -> set[str]:
 
 
 def _folder(environment: Mapping[str, str]) -> Path:
-    state = environment.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
-    return Path(state, "millstream", "sessions")
+    return state_folder(environment) / "sessions"
 
 
 def has_credentials(properties: Mapping[str, str]) -> bool:

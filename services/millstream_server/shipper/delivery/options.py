@@ -9,6 +9,7 @@ from itertools import chain
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from millstream._client.state_folder import state_folder
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.entries.encodings import encoding_named
@@ -76,9 +77,8 @@ def parse_zone(name: str | None) -> tzinfo:
 
 
 def default_state_folder() -> Path:
-    """Return the folder for positions and spools, following the XDG base directories."""
-    base = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
-    return Path(base, "millstream", "ship")
+    """Return the folder for positions and spools."""
+    return state_folder(os.environ) / "ship"
 
 
 def _local_zone() -> tzinfo:
