@@ -9,6 +9,7 @@ from millstream._client.dead_letter_topics import is_prepared, prepare_dead_lett
 from millstream._client.untraced import untraced
 from millstream._consumer.processor import DeadLetter
 from millstream._producer.async_producer import AsyncProducer
+from millstream._producer.ignored_failures import ignore_failures
 
 # The part of a gRPC message that a producer reserves for the request around a record.
 _REQUEST_OVERHEAD_BYTES = 64 * 1024
@@ -65,7 +66,7 @@ class DeadLetterWriter:
             ),
         )
         # An abandoned dead letter is no failure, because its original is not committed.
-        producer._core.unreported.is_enabled = False
+        ignore_failures(producer)
         # A dead letter keeps the trace context of its original.
         return untraced(producer)
 

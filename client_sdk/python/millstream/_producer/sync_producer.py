@@ -706,14 +706,6 @@ def _records(batches: list[Batch]) -> int:
     return sum(batch.size for batch in batches)
 
 
-def ignore_failures(producer: Producer) -> None:
-    """Report failures only to receipts and callbacks, for an owner that has its own rules.
-
-    ``flush`` and ``close`` then raise no delivery error, and a commit ignores failed sends.
-    """
-    producer._core.unreported.is_enabled = producer._sends.is_enabled = False
-
-
 def connection_error(producer: Producer) -> MillstreamError | None:
     """Return the error that keeps a producer from reaching the cluster, or None."""
     return producer._dispatcher.connection_error

@@ -20,8 +20,9 @@ from millstream._errors import (
     UnknownTopicError,
 )
 from millstream._loggers import get_logger
+from millstream._producer.ignored_failures import ignore_failures
 from millstream._producer.receipt import Receipt
-from millstream._producer.sync_producer import Producer, connection_error, ignore_failures
+from millstream._producer.sync_producer import Producer, connection_error
 from millstream.celery import _names as names
 from millstream.celery._bindings import LISTENERS, Bindings
 from millstream.celery._deadlines import Call, Deadline

@@ -22,7 +22,7 @@ import millstream
 from millstream import MillstreamError, OffsetAndMetadata
 from millstream._client.config import SYNONYMS
 from millstream._client.value_types import K, V
-from millstream._producer.sync_producer import ignore_failures
+from millstream._producer.ignored_failures import ignore_failures
 
 TIMESTAMP_NOT_AVAILABLE, TIMESTAMP_CREATE_TIME, TIMESTAMP_LOG_APPEND_TIME = 0, 1, 2
 OFFSET_BEGINNING, OFFSET_END, OFFSET_STORED, OFFSET_INVALID = -2, -1, -1000, -1001

@@ -21,13 +21,9 @@ from millstream._errors import (
     RecordTooLargeError,
     TimedOutError,
 )
+from millstream._producer.ignored_failures import ignore_failures
 from millstream._producer.receipt import Receipt, Receipts
-from millstream._producer.sync_producer import (
-    Producer,
-    connection_error,
-    exceeded_quota,
-    ignore_failures,
-)
+from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
 from millstream.logging.line import Line
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shortening import shorten

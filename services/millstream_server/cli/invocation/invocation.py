@@ -105,7 +105,7 @@ class Invocation:
         """Create a producer. The settings of -X and --config override ``extra``."""
         from millstream import Producer
         from millstream._client.untraced import untraced
-        from millstream._producer.sync_producer import ignore_failures
+        from millstream._producer.ignored_failures import ignore_failures
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
         limits = {"default.api.timeout.ms": whole_ms, "max.block.ms": whole_ms}
