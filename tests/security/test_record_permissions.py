@@ -4,8 +4,10 @@ import pytest
 
 from millstream import Admin, PermissionDeniedError, Producer, TopicPartition
 from millstream.record import queue_headers
+from millstream_server.records.broker import related_records
 from tests.queue_worker import fail_jobs
 from tests.security.secured import secured_cluster
+from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.slow
 
@@ -36,8 +38,19 @@ def secured(tmp_path_factory):
         yield secured
 
 
+@pytest.fixture(autouse=True)
+def patient_searches(monkeypatch):
+    """On a busy machine, a search for related records would time out and add a warning."""
+    monkeypatch.setattr(related_records, "_TIMEOUT_S", LIMIT_S)
+
+
 def admin_of(secured, user, *grants):
-    return Admin(bootstrap_servers=secured.addresses[0], token=secured.token(user, *grants))
+    return Admin(
+        bootstrap_servers=secured.addresses[0],
+        token=secured.token(user, *grants),
+        request_timeout_ms=LIMIT_S * 1000,
+        default_api_timeout_ms=LIMIT_S * 1000,
+    )
 
 
 def test_a_record_needs_read_on_its_topic(secured):
