@@ -48,7 +48,7 @@ from tests.suites import cases
 from tests.waiting import LIMIT_S
 
 WITH_BACKUPS = [name for name in NAMES if "has_backups" in stored_by(name)]
-# Release 0.7.0 has run on a folder of 0.6.0, whose policies nobody has confirmed.
+# Release 0.7.0 has run on a folder of 0.6.0, whose policies are still unconfirmed.
 UPGRADED = "7974109-upgraded"
 CENTURY_MS = 100 * 365 * 86_400_000
 # The output of ``pickle.dumps`` in version 0.1.0 for the values in the test below.

@@ -85,7 +85,7 @@ class Ledger:
         self.owners = GroupHistory(name)
         # True once all faults are over, so that a commit must succeed.
         self.is_calm = False
-        # Until then, a static member that has left keeps its place, so only members may commit.
+        # When the session of a closed static member expires. Until then, only members may commit.
         self.reserved_until_s = 0.0
         self._partitions: dict[Place, _Partition] = defaultdict(
             lambda: _Partition(ever_stored=set() if uses_latest else {0})
