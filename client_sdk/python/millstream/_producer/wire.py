@@ -5,7 +5,7 @@
 
 from functools import lru_cache
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 
 # ProduceRequest: correlation_id, acks, timeout_ms, partitions.
 _CORRELATION_ID, _ACKS, _TIMEOUT_MS, _PARTITIONS = b"\x08", b"\x10", b"\x18", b"\x22"

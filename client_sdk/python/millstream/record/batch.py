@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 import google_crc32c
 
-from millstream.record.wire import decode_varint, encode_varint
+from millstream.shared.varints import decode_varint, encode_varint
 
 HEADER_BYTES = 94
 BROKER_BYTES = 42  # fields 1 to 6: the ones that brokers rewrite, and the producer's crc

@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from millstream.record.wire import RawHeaderColumns, RawRecords, decode_varint, encode_varint
+from millstream.record.wire import RawHeaderColumns, RawRecords
+from millstream.shared.varints import decode_varint, encode_varint
 from millstream.v1 import record_pb2
 
 RecordHeaders = Sequence[tuple[str, bytes | None]]

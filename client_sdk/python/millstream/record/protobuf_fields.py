@@ -6,7 +6,8 @@ module, a large message is decoded one part at a time.
 
 from collections.abc import Iterator
 
-VARINT_BYTES_MAX = 10
+from millstream.shared.varints import read_varint
+
 _VARINT, _FIXED_64, _LENGTH_DELIMITED, _FIXED_32 = 0, 1, 2, 5
 
 
@@ -49,19 +50,3 @@ def fields(
             raise ValueError("a field is truncated")
         yield tag, at, end
         at = end
-
-
-def read_varint(data: bytes | memoryview, at: int, size: int) -> tuple[int, int]:
-    """Return a varint in ``data[at:size]`` and the position after it. Padded varints are accepted,
-    because some encoders pad lengths. Raises ValueError."""
-    if at < size and data[at] < 0x80:
-        return data[at], at + 1
-    value = shift = 0
-    while at < size and shift < 7 * VARINT_BYTES_MAX:
-        byte = data[at]
-        value |= (byte & 0x7F) << shift
-        at += 1
-        if byte < 0x80:
-            return value, at
-        shift += 7
-    raise ValueError("a number is truncated or too long")

@@ -12,6 +12,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from millstream.shared.varints import encode_varint, read_varint, to_zigzag
+
 PREFIX_BYTES = 5
 KEY_SCHEMA_HEADER = "__key_schema_id"
 VALUE_SCHEMA_HEADER = "__value_schema_id"
@@ -98,14 +100,7 @@ def _write_indexes(indexes: Sequence[int] | None) -> bytes:
         return b""
     if tuple(indexes) == (0,):
         return b"\x00"
-    written = bytearray()
-    for number in (len(indexes), *indexes):
-        zigzag = number << 1
-        while zigzag >= 0x80:
-            written.append(zigzag & 0x7F | 0x80)
-            zigzag >>= 7
-        written.append(zigzag)
-    return bytes(written)
+    return b"".join([encode_varint(to_zigzag(number)) for number in (len(indexes), *indexes)])
 
 
 def _read_indexes(data: bytes) -> tuple[tuple[int, ...], int]:
@@ -123,11 +118,10 @@ def _read_indexes(data: bytes) -> tuple[tuple[int, ...], int]:
 
 
 def _read_number(data: bytes, at: int) -> tuple[int, int]:
-    zigzag = 0
-    for place, byte in enumerate(data[at : at + 5]):
-        zigzag |= (byte & 0x7F) << 7 * place
-        if byte < 0x80:
-            if zigzag & 1:
-                raise WireFormatError("one of its Protobuf message indexes is negative")
-            return zigzag >> 1, at + place + 1
-    raise WireFormatError("its Protobuf message indexes are truncated or too long")
+    try:
+        zigzag, end = read_varint(data, at, min(len(data), at + 5))
+    except ValueError:
+        raise WireFormatError("its Protobuf message indexes are truncated or too long") from None
+    if zigzag & 1:
+        raise WireFormatError("one of its Protobuf message indexes is negative")
+    return zigzag >> 1, end

@@ -6,7 +6,6 @@ same encoding, but needs no object per batch and no Python number per record. Th
 derived from the generated ones on import, so the ``.proto`` files remain the only definition.
 """
 
-import struct
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -16,8 +15,6 @@ from millstream.v1 import broker_service_pb2, errors_pb2, record_pb2
 _FIELD = descriptor_pb2.FieldDescriptorProto
 _COLUMN_TYPES = (_FIELD.TYPE_FIXED32, _FIELD.TYPE_SFIXED32)
 _BATCH = ".millstream.v1.RecordBatch"
-_one_byte = struct.Struct("B").pack
-_two_bytes = struct.Struct("BB").pack
 
 
 def _make_raw(message: descriptor_pb2.DescriptorProto) -> None:
@@ -57,40 +54,3 @@ RawProduceRequest = _raw("ProduceRequest")
 RawProducePartition = _raw("ProducePartition")
 RawFetchResponse = _raw("FetchResponse")
 RawFetchedPartition = _raw("FetchedPartition")
-
-
-def encode_varint(value: int) -> bytes:
-    """Encode a non-negative integer as a Protobuf varint, in its shortest form."""
-    if value < 0x80:
-        return _one_byte(value)
-    if value < 0x4000:
-        return _two_bytes(value & 0x7F | 0x80, value >> 7)
-    out = bytearray()
-    while value > 0x7F:
-        out.append((value & 0x7F) | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
-
-
-def decode_varint(data: bytes | memoryview, position: int, end: int) -> tuple[int, int]:
-    """Read a varint of at most 5 bytes, and return its value and the position after it.
-
-    Raises ValueError if it is truncated, longer than 5 bytes or not in its shortest form.
-    """
-    if position + 1 < end:  # most lengths have one or two bytes
-        first = data[position]
-        if first < 0x80:
-            return first, position + 1
-        if 0 < (second := data[position + 1]) < 0x80:
-            return first & 0x7F | second << 7, position + 2
-    value = shift = 0
-    for index in range(position, min(end, position + 5)):
-        byte = data[index]
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            if byte == 0 and shift:
-                raise ValueError("varint is not in its shortest form")
-            return value, index + 1
-        shift += 7
-    raise ValueError("varint is truncated or too long")

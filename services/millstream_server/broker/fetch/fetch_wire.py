@@ -8,7 +8,8 @@ header's bytes followed by the file's::
     header             serialised FetchedPartition without batches
 """
 
-from millstream.record.wire import RawFetchedPartition, encode_varint
+from millstream.record.wire import RawFetchedPartition
+from millstream.shared.varints import encode_varint
 
 _ENTRY_TAG = b"\x0a"
 

@@ -5,7 +5,7 @@ entry               0x12  varint length  header  [0x7a  varint length  frames]
 header              serialised ReplicatedPartition without frames
 """
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replication.transfers import Transfer

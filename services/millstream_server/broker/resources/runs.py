@@ -17,7 +17,7 @@ from millstream.record.batch import (
     ATTRIBUTE_KAFKA,
     frame_prefix,
 )
-from millstream.record.wire import decode_varint
+from millstream.shared.varints import decode_varint
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined

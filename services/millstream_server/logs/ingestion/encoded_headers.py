@@ -24,7 +24,7 @@ from msgspec import Struct
 
 from millstream.record.columns import RecordHeaders
 from millstream.record.protobuf_fields import delimited_tag
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream.v1.record_pb2 import HeaderColumns
 
 _TAGS = {

@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from millstream.record import encode_records
 from millstream.record.protobuf_fields import delimited_tag
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream.v1.record_pb2 import Records
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.masking import binary

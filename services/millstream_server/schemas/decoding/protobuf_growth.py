@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from millstream.record.protobuf_fields import read_varint
+from millstream.shared.varints import read_varint
 from millstream_server.schemas.decoding.limits import OBJECTS_MAX, Allowance
 
 _MESSAGE_BYTES_MIN = 2

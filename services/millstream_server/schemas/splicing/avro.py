@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from millstream.record.schema_ids import Framed
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_server.schemas.decoding.avro_values import Convert, converter
 from millstream_server.schemas.formats.avro_schema.linking import link
 from millstream_server.schemas.formats.model import SchemaSource

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from millstream.record import protobuf_fields
+from millstream.shared import varints
 
 # The work for a value is proportional to its size. A null needs no byte, and a name none either.
 _STEPS_BASE = 256
@@ -159,7 +159,7 @@ def read_varint(data: bytes, start: int, limit: int) -> tuple[int, int]:
     if start < limit and data[start] < 0x80:
         return data[start], start + 1
     try:
-        return protobuf_fields.read_varint(data, start, limit)
+        return varints.read_varint(data, start, limit)
     except ValueError as error:
         raise MalformedError(str(error)) from None
 

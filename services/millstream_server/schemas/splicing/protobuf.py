@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor as Field
 
 from millstream.record.schema_ids import Framed, WireFormatError
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_server.schemas.decoding import scalars
 from millstream_server.schemas.decoding.protobuf_well_known import notation_of
 from millstream_server.schemas.formats.model import SchemaSource

@@ -11,7 +11,7 @@ keeps those of the other file. ``pages`` and ``footer`` need both, and state wha
 
 from typing import Any, NamedTuple
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 
 # The numbers of the types.
 _TRUE = 1

@@ -14,7 +14,7 @@ import numpy as np
 from millstream.record import BatchHeader, decode_records
 from millstream.record.batch import CODEC_MASK
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream.v1.record_pb2 import HeaderColumns, Records
 from millstream_server.logs.columns.buffers import (
     Numbers,

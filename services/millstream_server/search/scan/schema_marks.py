@@ -31,7 +31,7 @@ from millstream.record.batch import (
 )
 from millstream.record.protobuf_fields import delimited_tag
 from millstream.record.schema_ids import KEY_SCHEMA_HEADER
-from millstream.record.wire import decode_varint
+from millstream.shared.varints import decode_varint
 from millstream.v1.record_pb2 import Records
 from millstream_server.logs.columns import byte_kernels
 from millstream_server.logs.columns.table import Integers

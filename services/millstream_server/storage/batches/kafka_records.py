@@ -16,7 +16,7 @@ from typing import NamedTuple
 from millstream.record import Columns, CorruptRecordsError
 from millstream.record.columns import RecordHeaders
 from millstream.record.reserved_headers import MALFORMED_HEADER
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 
 # The error handler that preserves header names that are not valid UTF-8.
 NAMES_KEPT = "surrogateescape"

@@ -12,7 +12,8 @@ from millstream._fetch.nearest import FetchSource
 from millstream._fetch.partition import OffsetAndEpoch
 from millstream._fetch.response import parse_response
 from millstream._fetch.session import FetchLimits
-from millstream.record.wire import RawFetchedPartition, RawFetchResponse, encode_varint
+from millstream.record.wire import RawFetchedPartition, RawFetchResponse
+from millstream.shared.varints import encode_varint
 from tests.fakes.fetch_broker import stored_batch
 
 LARGE = [b"a" * 100_000, b"b" * 100_000, b""]

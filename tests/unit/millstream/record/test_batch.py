@@ -23,7 +23,7 @@ from millstream.record.batch import (
     frame_prefix,
     replica_head,
 )
-from millstream.record.wire import decode_varint, encode_varint
+from millstream.shared.varints import encode_varint
 from millstream.v1 import record_pb2
 
 U32 = st.integers(0, 2**32 - 1)
@@ -148,12 +148,8 @@ def test_a_frame_that_is_cut_off_is_refused() -> None:
 
 
 @given(st.integers(0, 2**35 - 1))
-def test_varints(value: int) -> None:
-    data = encode_varint(value)
-    assert decode_varint(data + b"\xff", 0, len(data) + 1) == (value, len(data))
-    assert frame_prefix(value) == b"\x7a" + data
-    with pytest.raises(ValueError, match="truncated"):
-        decode_varint(data, 0, len(data) - 1)
+def test_a_frame_starts_with_its_tag_and_length(value: int) -> None:
+    assert frame_prefix(value) == b"\x7a" + encode_varint(value)
 
 
 def test_sequences_wrap() -> None:

@@ -19,7 +19,7 @@ from millstream.record import (
     parse_header,
     parse_records,
 )
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream.v1 import record_pb2
 
 pytestmark = pytest.mark.slow

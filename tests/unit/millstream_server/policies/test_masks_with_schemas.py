@@ -12,7 +12,7 @@ from millstream.record import build_batch, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream.record.compression import NONE, ZSTD
 from millstream.record.schema_ids import prefix
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.definitions.rule import ParserRule

@@ -14,7 +14,7 @@ from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor as Field
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_server.runtime.text.field_names import quoted_name
 
 _VARINT = 0

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError, Message
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue
 
 from millstream.record.protobuf_fields import delimited_tag, fields
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 
 TOO_DEEP = "[nested too deeply]"
 PRUNED_WARNING = f"values were replaced with {TOO_DEEP}"

@@ -9,7 +9,7 @@ from itertools import chain, compress, repeat
 from operator import itemgetter
 from typing import NamedTuple
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream.v1.search_service_pb2 import SearchCount
 from millstream_protocol.v1.partition_search_service_pb2 import ScannedCountColumns, ScannedCounts
 from millstream_server.search.scan.counting.bulk import digests_of, series_names

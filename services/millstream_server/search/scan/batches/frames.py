@@ -12,7 +12,7 @@ import google_crc32c
 
 from millstream.record import BatchHeader, CorruptBatchError, parse_header
 from millstream.record.batch import BROKER_BYTES, CODEC_MASK, verify_header_crc
-from millstream.record.wire import decode_varint
+from millstream.shared.varints import decode_varint
 
 _CRC_AND_ATTRIBUTES = struct.Struct("<38xIxI")
 # A larger batch is verified just before its first use, so that it is loaded into the cache once.

@@ -8,7 +8,7 @@ from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_server.logs.ingestion.otlp.layout import (
     ExportLayout,
     divided,

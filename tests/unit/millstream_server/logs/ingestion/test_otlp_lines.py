@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 
-from millstream.record.wire import encode_varint
+from millstream.shared.varints import encode_varint
 from millstream_server.logs.ingestion.otlp import worker
 from millstream_server.logs.ingestion.otlp.export import StoredExports
 from millstream_server.logs.ingestion.otlp.signals import LOGS

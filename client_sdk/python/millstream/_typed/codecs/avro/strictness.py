@@ -9,7 +9,7 @@ payloads with a suspicious sequence of bytes get.
 from collections.abc import Callable
 from typing import Any
 
-from millstream.record.protobuf_fields import VARINT_BYTES_MAX, read_varint
+from millstream.shared.varints import VARINT_BYTES_MAX, read_varint
 
 #: Returns the end of the value at a position of a payload.
 _Skip = Callable[[bytes, int], int]
