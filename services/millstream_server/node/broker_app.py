@@ -76,6 +76,7 @@ from millstream_server.cluster.transactions.coordinators import TransactionCoord
 from millstream_server.dashboards.servicer import DASHBOARD_SERVICE, DashboardServicer
 from millstream_server.erasure.broker.feature import BrokerErasure
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
+from millstream_server.logs.ingestion.otlp.trace_topic import TraceTopic
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.logs.parsers.topic_parsers import rules_for
 from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
@@ -133,6 +134,7 @@ class BrokerApp:
         random: Random,
         metrics: CollectorRegistry,
         alerts: AlertConfig | None = None,
+        trace_topic: TraceTopic | None = None,
         executor: ExecutorFactory | None = None,
         sealed_jobs: Callable[[], SealedJobs] | None = None,
         search_workers: "Workers | None" = None,
@@ -148,6 +150,7 @@ class BrokerApp:
         config.validate()
         self._config = config
         self._alert_config = alerts or AlertConfig()
+        self._trace_topic = trace_topic or TraceTopic()
         self._identity = identity
         self.path = path
         self._clock = clock
@@ -329,7 +332,7 @@ class BrokerApp:
             self._conversion_workers,
             lambda topic: rules_for(cluster.image, topic, config.log_topics),
             self.policies,
-            lambda caller: config.trace_topic.template(cluster.image, caller.tenant),
+            lambda caller: self._trace_topic.template(cluster.image, caller.tenant),
         )
         streams = OpenStreams(self.counters)
         subscribe_handler = SubscribeHandler(self.replicas, routing, self._peers)

@@ -478,6 +478,7 @@ class Node:
                 clock=self._cluster_clock,
                 files=self._ballast.broker_files,
                 alerts=settings.alert_config(config),
+                trace_topic=settings.trace_topic(config),
                 dial=dial,
                 **ports,
             )

@@ -41,7 +41,6 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.cluster.unconfirmed_policies import policy_findings
 from millstream_server.cluster.unmasked_spans import span_mask_findings
-from millstream_server.logs.ingestion.templates import all_patterns_of
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -138,8 +137,7 @@ class MonitoringServicer:
         fenced_ids = {node.node_id for node in image.nodes.values() if node.fenced}
         further += unchecked_findings(lags, fenced_ids.union(reports.silent_broker_ids))
         config = self._context.config
-        otlp_logs_patterns = all_patterns_of(config.trace_topic.logs_topic)
-        further += span_mask_findings(image, config.log_topics, otlp_logs_patterns, may_name)
+        further += span_mask_findings(image, config.log_topics, config.otlp_logs_patterns, may_name)
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:
             response.backup_age_ms = backups.at_risk_ms

@@ -3,14 +3,27 @@
 from collections.abc import Iterator, Sequence
 from itertools import repeat
 from operator import sub
+from typing import Protocol
 
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.logs.ingestion.partition_lines import PartitionLines
 
 _DELTA_MS_MIN = -(1 << 31)
+
+
+class Lines(Protocol):
+    """Log lines for one partition, which encode themselves."""
+
+    @property
+    def timestamps_ms(self) -> list[int | None]:
+        """The timestamp of each line. None stands for the time of the append."""
+
+    def __getitem__(self, part: slice, /) -> Lines: ...
+
+    def payload(self, timestamp_deltas_ms: Sequence[int] | None) -> tuple[bytes, ...]:
+        """Return the payload of a batch with these lines, in pieces."""
 
 
 def batches_of_records(
@@ -47,14 +60,14 @@ def batches_of_records(
     return batches
 
 
-def batches_of_lines(lines: PartitionLines, times: Sequence[int]) -> list[bytes]:
+def batches_of_lines(lines: Lines, times: Sequence[int]) -> list[bytes]:
     """Build the batches for log lines. ``times`` has a timestamp for every line."""
     if max(times) - min(times) <= TIMESTAMP_DELTA_MS_MAX:
         return [_batch_of_lines(lines, times)]
     return [_batch_of_lines(lines[part], times[part]) for part in _batch_parts(times)]
 
 
-def _batch_of_lines(lines: PartitionLines, times: Sequence[int]) -> bytes:
+def _batch_of_lines(lines: Lines, times: Sequence[int]) -> bytes:
     return build_batch(
         lines.payload(_deltas(times)),
         record_count=len(times),

@@ -20,13 +20,16 @@ from millstream_protocol.rejected_records import RejectedRecordsError, rejected_
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
-from millstream_server.broker.produce.batch_building import batches_of_lines, batches_of_records
+from millstream_server.broker.produce.batch_building import (
+    Lines,
+    batches_of_lines,
+    batches_of_records,
+)
 from millstream_server.broker.produce.batch_forwarding import forward_batches
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.appends import Append
 from millstream_server.cluster.node_calls import unless_fenced
-from millstream_server.logs.ingestion.partition_lines import PartitionLines
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
@@ -91,9 +94,7 @@ class PublishHandler:
             self._appender.budget.give_back(size)
         return _merge(len(request.records), groups.values(), responses)
 
-    async def publish_lines(
-        self, name: str, partition: int, lines: PartitionLines, caller: Caller
-    ) -> int:
+    async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> int:
         """Like ``publish``, for lines that are within the topic's size limit. This broker builds
         the batches, even if another broker is the leader. Returns the number of lines that policies
         have dropped."""

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
-from millstream_server.logs.ingestion.otlp.trace_topic import TraceTopic
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.storage.model.config import LogConfig
 
@@ -56,8 +55,8 @@ class BrokerConfig(Struct, frozen=True):
     auto_create_topics: bool = False
     # The topics that hold logs, and whether a write creates them regardless of the above.
     log_topics: LogTopics = field(default_factory=LogTopics)
-    # Whether the broker accepts spans, and in which topic.
-    trace_topic: TraceTopic = field(default_factory=TraceTopic)
+    # The glob patterns of the topics that receive OTLP logs.
+    otlp_logs_patterns: tuple[str, ...] = ("otlp-logs",)
     # How long a call for plain records waits for a leader to be elected or to open its log.
     leader_wait_ms: int = 5_000
     # Maximum records per `Publish`, which builds batches on the event loop at about 3 µs a record.

@@ -268,7 +268,7 @@ def broker_config(
         request_bytes_max=config.request_max_bytes,
         topic_defaults=topic_configs(config),
         log_topics=topics,
-        trace_topic=trace_topic(config),
+        otlp_logs_patterns=tuple(all_patterns_of(config.otlp_logs_topic)),
         replica_lag_time_ms_max=config.replica_lag_time_max_ms,
         retention_interval_ms=config.log_retention_check_interval_ms,
         disk_bytes_max=max(0, config.log_retention_disk_bytes) or None,
