@@ -34,7 +34,9 @@ for package in sys.argv[1:]:
     for path in folder.rglob("[!_]*.py"):
         name = ".".join((package, *path.relative_to(folder).with_suffix("").parts))
         is_command = name.split(".")[1] in ("cli", "installer", "mcp", "shipper", "sql")
-        needs_an_extra = name.startswith(("millstream.testing.plugin", "millstream._tables."))
+        needs_an_extra = name.startswith(
+            ("millstream.testing.plugin", "millstream._tables.", "millstream.shared.tables.")
+        )
         if not needs_an_extra and not is_command:
             importlib.import_module(name)
 """

@@ -4,8 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import millstream
-from millstream._tables.columns import RECORD_COLUMNS
-from millstream._tables.reading import first_problem
+from millstream.shared.tables.record_columns import RECORD_COLUMNS, first_problem
 from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.notes import time_range
 from millstream_server.cli.commands.logs.session import SearchSession

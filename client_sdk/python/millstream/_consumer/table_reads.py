@@ -250,7 +250,7 @@ def _selected(spool: "Spool", selection: Selection, is_latest: Any) -> Iterator[
 
 def _reported(topic: str, batches: Iterable[Any], cleanup: ExitStack) -> Iterator[Any]:
     """Yield the batches, and then warn of their undecodable records."""
-    from millstream._tables.reading import first_problem
+    from millstream.shared.tables.record_columns import first_problem
 
     count, example = 0, ""
     with cleanup:

@@ -14,27 +14,23 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from millstream._fetch.arrow import headers_type
-from millstream._tables import shapes
-from millstream._tables.avro import AvroReader
-from millstream._tables.conforming import conform, nulls, struct_of
 from millstream._tables.framing import Group, groups_of, protobuf_messages
-from millstream._tables.json_values import JsonReader
-from millstream._tables.protobuf import ProtobufReader
-from millstream._tables.reading import BAD_VALUE, Problems, Reader, isolating, read, reason_of
-from millstream._tables.shapes import Array, Field, Shape, Struct
-from millstream._tables.value_limits import limited_values
 from millstream._typed.decoding import unknown_schema_text
 from millstream.record.schema_ids import KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER, SchemaKey
+from millstream.shared.tables import shapes
+from millstream.shared.tables.avro import AvroReader
+from millstream.shared.tables.conforming import conform, nulls, struct_of
+from millstream.shared.tables.json_values import JsonReader
+from millstream.shared.tables.readers import new_reader
+from millstream.shared.tables.reading import BAD_VALUE, Problems, Reader, isolating, read, reason_of
+from millstream.shared.tables.record_columns import RECORD_COLUMNS
+from millstream.shared.tables.shapes import Array, Field, Shape, Struct
+from millstream.shared.tables.value_limits import limited_values
 from millstream.v1 import schema_service_pb2 as pb
 
 #: The registry's responses. None: it has no such schema.
 Schemas = Mapping[SchemaKey, pb.GetSchemaResponse | None]
 
-#: They follow the fields. Only a field of JSON can have such a name.
-RECORD_COLUMNS = (
-    *("@partition", "@offset", "@timestamp", "@key", "@headers", "@tombstone"),
-    *("@error", "@value"),
-)
 _NO_FIELDS = Struct(())
 _TIMESTAMP = shapes.Scalar(pa.timestamp("ms", "UTC"))
 # Binary keys, such as numbers, may seem to name any number of schemas.
@@ -91,16 +87,6 @@ class _Readers:
             except BAD_VALUE as error:
                 self._readers[schema.id, indexes] = reason_of(error)
         return self._readers[schema.id, indexes]
-
-
-def new_reader(schema: pb.GetSchemaResponse, indexes: tuple[int, ...]) -> Reader:
-    """Return the reader of a schema, or of one of its messages. Raises BAD_VALUE."""
-    if schema.schema.type == pb.SCHEMA_TYPE_PROTOBUF:
-        return ProtobufReader(schema, indexes)
-    texts = {dependency.name: dependency.schema.text for dependency in schema.dependencies}
-    if schema.schema.type == pb.SCHEMA_TYPE_JSON:
-        return JsonReader(schema.schema.text, texts)
-    return AvroReader(schema.schema.text, [one.schema.text for one in schema.dependencies])
 
 
 class Columns:

@@ -7,8 +7,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from millstream._tables.shapes import Array
 from millstream.record.schema_ids import PREFIX_BYTES, Framed, SchemaKey, WireFormatError, unframe
+from millstream.shared.tables.shapes import Array
 
 
 class Group(NamedTuple):

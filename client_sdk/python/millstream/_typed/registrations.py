@@ -1,7 +1,6 @@
 """Registers the schemas of a producer's typed topics, and keeps their ids."""
 
 import asyncio
-import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -15,10 +14,10 @@ from millstream._errors import (
     UnknownResourceError,
     UnsupportedError,
 )
-from millstream._typed.codecs.model import Definition
 from millstream._typed.decoding import lookup_request
 from millstream._typed.topic import Topic
 from millstream.record.schema_ids import prefix
+from millstream.shared.schema_definitions import Definition, import_subject
 from millstream.v1 import schema_service_pb2 as pb
 
 _Identity = tuple[str, type[Any]]
@@ -151,7 +150,7 @@ class Registrations:
     ) -> pb.SchemaVersion:
         for one in definition.imports:
             if one.name not in imported:
-                added = await self._add(topic, _import_subject(topic, one.name), one, imported)
+                added = await self._add(topic, import_subject(topic, one.name), one, imported)
                 imported[one.name] = pb.SchemaReference(
                     name=one.name, subject=added.subject, version=added.version
                 )
@@ -177,12 +176,3 @@ def _explained(error: MillstreamError, topic: str, definition: Definition) -> Mi
         )
     sentences = filter(None, (definition.advice, error.message.rstrip("."), step))
     return type(error)(". ".join(sentences), details=error.details)
-
-
-def _import_subject(topic: str, file: str) -> str:
-    """Return a subject that belongs to the topic, so that WRITE on the topic allows registering it.
-
-    confluent-kafka uses the file's name alone, which needs an ACL of its own.
-    """
-    escaped = re.sub(r"[^\w./]", lambda found: f"_{ord(found[0]):x}", file, flags=re.ASCII)
-    return f"{topic}-import.{escaped.replace('/', '.')}"

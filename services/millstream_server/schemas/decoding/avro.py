@@ -7,8 +7,8 @@ from typing import Any
 from msgspec import Raw
 from msgspec.json import encode
 
-from millstream._typed.codecs.avro import writer_schema
 from millstream.record.schema_ids import Framed
+from millstream.shared.avro import writer_schema
 from millstream_server.schemas.decoding.avro_growth import growth_of
 from millstream_server.schemas.decoding.avro_values import converter
 from millstream_server.schemas.decoding.limits import OBJECTS_MAX, Allowance

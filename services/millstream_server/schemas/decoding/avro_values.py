@@ -4,13 +4,13 @@ from collections.abc import Callable
 from typing import Any
 from uuid import UUID
 
-from millstream._typed.codecs.avro.logical_types import (
+from millstream.shared.avro.logical_types import (
     FRACTION_DIGITS,
     INSTANTS,
     TIMES_OF_DAY,
     logical_type,
 )
-from millstream._typed.codecs.avro.writer_schema import Node, datum_reader, is_tagged
+from millstream.shared.avro.writer_schema import Node, datum_reader, is_tagged
 from millstream_server.schemas.decoding import scalars
 
 #: Converts a value, and may modify it. None stands for a value that needs no conversion.

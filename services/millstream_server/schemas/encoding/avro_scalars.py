@@ -13,7 +13,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from millstream._typed.codecs.avro.logical_types import (
+from millstream.shared.avro.logical_types import (
     FRACTION_DIGITS,
     INSTANTS,
     LOCAL_TIMESTAMPS,

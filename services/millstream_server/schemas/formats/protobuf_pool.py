@@ -41,7 +41,7 @@ from google.type import (
     timeofday_pb2,
 )
 
-from millstream._typed.codecs.confluent_files import DESCRIPTOR_FILE, confluent_files
+from millstream.shared.confluent_files import DESCRIPTOR_FILE, confluent_files
 from millstream_server.schemas.formats.model import (
     DEPENDENCIES_MAX,
     Dependency,

@@ -10,11 +10,11 @@ from typing import cast
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 from msgspec import msgpack
 
-from millstream._tables import shapes
-from millstream._tables.columns import new_reader
-from millstream._tables.conforming import scalar_values, text_of
-from millstream._tables.reading import BAD_VALUE
-from millstream._tables.shapes import Array, Field, List, Map, Shape, Struct
+from millstream.shared.tables import shapes
+from millstream.shared.tables.conforming import scalar_values, text_of
+from millstream.shared.tables.readers import new_reader
+from millstream.shared.tables.reading import BAD_VALUE
+from millstream.shared.tables.shapes import Array, Field, List, Map, Shape, Struct
 from millstream.v1 import schema_service_pb2 as pb
 from millstream_protocol.v1.partition_search_service_pb2 import ScanResult
 from millstream_server.schemas.decoding.decoder import RegisteredSchema

@@ -21,10 +21,11 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from millstream._fetch.arrow import headers_type
 from millstream._tables import latest
-from millstream._tables.avro import AvroReader
 from millstream._tables.columns import Columns
-from millstream._tables.reading import first_problem, read
 from millstream.record.schema_ids import VALUE_SCHEMA_HEADER, guid_header, prefix
+from millstream.shared.tables.avro import AvroReader
+from millstream.shared.tables.reading import read
+from millstream.shared.tables.record_columns import first_problem
 from millstream.v1 import schema_service_pb2 as pb
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)

@@ -1,27 +1,14 @@
 """The interface between a topic's class and the schema language that stores it."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 from millstream.record.schema_ids import Framed
+from millstream.shared.schema_definitions import Definition
 from millstream.v1 import schema_service_pb2 as pb
 
 #: Converts a value that one schema has written to an instance of the class.
 Reader = Callable[[Framed], Any]
-
-
-class Definition(NamedTuple):
-    """A schema to register, after the schemas that it imports."""
-
-    type: "pb.SchemaType.ValueType"
-    text: str
-    #: The name under which other schemas import it.
-    name: str = ""
-    imports: "tuple[Definition, ...]" = ()
-    #: Raises InvalidRequestError for a payload of the class that does not fit this schema.
-    check: Callable[[bytes], None] | None = None
-    #: The likely cause, if the subject rejects this schema.
-    advice: str = ""
 
 
 class Codec(Protocol):

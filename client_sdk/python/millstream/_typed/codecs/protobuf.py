@@ -11,8 +11,9 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import EncodeError, Message
 
 from millstream._errors import InvalidRequestError
-from millstream._typed.codecs.model import Definition, Reader
+from millstream._typed.codecs.model import Reader
 from millstream.record.schema_ids import Framed
+from millstream.shared.schema_definitions import Definition
 from millstream.v1 import schema_service_pb2 as pb
 
 # Every registry knows these files, so they are not registered as references.

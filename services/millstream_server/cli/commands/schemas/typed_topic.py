@@ -18,8 +18,7 @@ from millstream import (
     UnknownResourceError,
 )
 from millstream._admin.schemas.messages import TYPES, schema_message
-from millstream._typed.codecs.model import Definition
-from millstream._typed.registrations import _import_subject
+from millstream.shared.schema_definitions import Definition, import_subject
 from millstream_server.cli.admin.schema_sources import load_source
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.suggestions import suggest_name
@@ -134,7 +133,7 @@ class TopicSchema:
     def _version_of(self, imported: Definition) -> SchemaVersion:
         """Only a registered version can be referred to, so a check of a changed file continues
         with the file's latest version."""
-        subject = _import_subject(self._topic.name, imported.name)
+        subject = import_subject(self._topic.name, imported.name)
         schema = self._schema_of(imported)
         if self._registers_imports:
             return self._admin.register_schema(subject, schema).version
@@ -165,7 +164,7 @@ class TopicSchema:
 
     def _undecided(self) -> CommandError:
         name = self.changed_imports[-1]
-        subject = _import_subject(self._topic.name, name)
+        subject = import_subject(self._topic.name, name)
         return CommandError(
             f"cannot check {self.subject}, because it needs a version of {name} that is not "
             f"registered yet: run `millstream schema register --exact {subject} {name}` first"

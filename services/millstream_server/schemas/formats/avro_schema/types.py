@@ -2,7 +2,7 @@
 
 from avro.schema import NamedSchema, Schema, UnionSchema
 
-from millstream._typed.codecs.avro import logical_types
+from millstream.shared.avro import logical_types
 from millstream_server.schemas.formats.json_text import enumeration
 
 

@@ -12,7 +12,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError, Message
 
-from millstream._typed.codecs.confluent_files import DESCRIPTOR_FILE
+from millstream.shared.confluent_files import DESCRIPTOR_FILE
 from millstream_server.schemas.formats.model import TEXT_BYTES_MAX, InvalidSchemaError
 from millstream_server.schemas.formats.protobuf.declarations import enums_of, messages_of
 

@@ -10,10 +10,10 @@ import fastavro
 import pyarrow as pa
 import pytest
 
-from millstream._tables.avro import AvroReader
-from millstream._tables.reading import read
-from millstream._typed.codecs.avro.writer_schema import datum_reader, parse
 from millstream.record.schema_ids import prefix
+from millstream.shared.avro.writer_schema import datum_reader, parse
+from millstream.shared.tables.avro import AvroReader
+from millstream.shared.tables.reading import read
 from millstream_server.schemas.decoding.records import decode_record
 from tests.fakes.events import Events
 from tests.fakes.schema_sources import enum, field, logical, record

@@ -8,7 +8,6 @@ from operator import attrgetter
 from typing import Any
 
 from millstream._errors import IncompatibleSchemaError, InvalidRequestError
-from millstream._typed.codecs.avro import writer_schema
 from millstream._typed.codecs.avro.classes import CONSTRAINTS, shape_of
 from millstream._typed.codecs.avro.fitting import Fit, check_ints
 from millstream._typed.codecs.avro.reading import is_unrelated, reader_of
@@ -25,8 +24,10 @@ from millstream._typed.codecs.avro.shapes import (
 )
 from millstream._typed.codecs.avro.writing import writer_of
 from millstream._typed.codecs.keys import KEY_TYPES
-from millstream._typed.codecs.model import Definition, Reader
+from millstream._typed.codecs.model import Reader
 from millstream.record.schema_ids import Framed
+from millstream.shared.avro import writer_schema
+from millstream.shared.schema_definitions import Definition
 from millstream.v1 import schema_service_pb2 as pb
 
 _KEY_KINDS = (Kind.NULL, Kind.STR, Kind.INT, Kind.UUID, Kind.BYTES, Kind.DATE)

@@ -22,7 +22,7 @@ from millstream._typed.codecs.avro.shapes import (
     branches_of,
     shapes_in,
 )
-from millstream._typed.codecs.avro.writer_schema import Node, is_tagged
+from millstream.shared.avro.writer_schema import Node, is_tagged
 
 
 class Fit:

@@ -30,7 +30,7 @@ from millstream._typed.codecs.avro.shapes import (
     branches_of,
     describe,
 )
-from millstream._typed.codecs.avro.writer_schema import Node, is_tagged
+from millstream.shared.avro.writer_schema import Node, is_tagged
 
 _WIDER = {"int": "long", "float": "double"}
 

@@ -8,13 +8,6 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-from millstream._typed.codecs.avro.logical_types import (
-    FRACTION_DIGITS,
-    INSTANTS,
-    LOCAL_TIMESTAMPS,
-    TIMES_OF_DAY,
-    logical_type,
-)
 from millstream._typed.codecs.avro.shapes import (
     DURATION_SCHEMA,
     DecimalShape,
@@ -23,6 +16,13 @@ from millstream._typed.codecs.avro.shapes import (
     Scalar,
     Shape,
     describe,
+)
+from millstream.shared.avro.logical_types import (
+    FRACTION_DIGITS,
+    INSTANTS,
+    LOCAL_TIMESTAMPS,
+    TIMES_OF_DAY,
+    logical_type,
 )
 
 Convert = Callable[[Any], Any]

@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from millstream._tables.shapes import DIGITS_MAX, Numbers
+from millstream.shared.tables.shapes import DIGITS_MAX, Numbers
 
 #: The Python types of parsed numbers.
 NUMBER_KINDS = frozenset({int, float, Decimal})

@@ -12,7 +12,7 @@ from io import BytesIO
 from itertools import count
 from typing import Any
 
-from millstream._typed.codecs.avro.strictness import VarintCheck, strict
+from millstream.shared.avro.strictness import VarintCheck, strict
 
 #: A type of a writer's schema. References are replaced by the types that they name, so it may
 #: contain itself. A union has the type ``union``, and ``branches``.

@@ -14,12 +14,12 @@ from urllib.parse import unquote
 
 import pyarrow as pa
 
-from millstream._tables import shapes
-from millstream._tables.avro_scalars import uuids_of
-from millstream._tables.conforming import list_of, map_of, nulls, struct_of, text_of
-from millstream._tables.json_numbers import NUMBER_KINDS, as_decimal, parse_fraction, widened
-from millstream._tables.reading import BAD_VALUE
-from millstream._tables.shapes import Array, Field, List, Map, Scalar, Shape, Struct
+from millstream.shared.tables import shapes
+from millstream.shared.tables.avro_scalars import uuids_of
+from millstream.shared.tables.conforming import list_of, map_of, nulls, struct_of, text_of
+from millstream.shared.tables.json_numbers import NUMBER_KINDS, as_decimal, parse_fraction, widened
+from millstream.shared.tables.reading import BAD_VALUE
+from millstream.shared.tables.shapes import Array, Field, List, Map, Scalar, Shape, Struct
 
 _PROPERTIES_MAX = 1_000
 _KINDS = {"boolean": bool, "integer": int, "number": float, "string": str}

@@ -16,12 +16,12 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import DecodeError
 
-from millstream._tables import shapes
-from millstream._tables.avro_scalars import decimal_text
-from millstream._tables.conforming import text_of
-from millstream._tables.shapes import Array, Field, List, Map, Scalar, Shape, Struct
-from millstream._tables.value_limits import TOO_MANY_NANOSECONDS
-from millstream._typed.codecs.confluent_files import confluent_files
+from millstream.shared.confluent_files import confluent_files
+from millstream.shared.tables import shapes
+from millstream.shared.tables.avro_scalars import decimal_text
+from millstream.shared.tables.conforming import text_of
+from millstream.shared.tables.shapes import Array, Field, List, Map, Scalar, Shape, Struct
+from millstream.shared.tables.value_limits import TOO_MANY_NANOSECONDS
 from millstream.v1 import schema_service_pb2 as pb
 
 _SCALARS = {

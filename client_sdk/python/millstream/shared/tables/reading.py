@@ -6,8 +6,8 @@ from typing import Any, Protocol
 
 import pyarrow as pa
 
-from millstream._tables.shapes import Array, List, Map, Shape, Struct
-from millstream._tables.value_limits import limited_values
+from millstream.shared.tables.shapes import Array, List, Map, Shape, Struct
+from millstream.shared.tables.value_limits import limited_values
 
 #: The reasons why rows could not be read, or not completely, by their index.
 Problems = dict[int, str]
@@ -90,15 +90,6 @@ def isolating(
 def reason_of(error: Exception) -> str:
     """Return the text for the column of errors."""
     return "it is nested too deeply" if isinstance(error, RecursionError) else str(error)[:300]
-
-
-def first_problem(batch: Any) -> str:
-    """Return the first error of a decoded batch with its record, or an empty text."""
-    if batch["@error"].null_count == len(batch):
-        return ""
-    row = batch["@error"].is_valid().index(True).as_py()
-    partition, offset, reason = (batch[name][row] for name in ("@partition", "@offset", "@error"))
-    return f"the one at offset {offset} of partition {partition}, because {reason}"
 
 
 def _width(shape: Shape) -> int:

@@ -21,13 +21,13 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from millstream._tables import avro_scalars, shapes
-from millstream._tables.conforming import list_of, map_of, scalar_values, struct_of, text_of
-from millstream._tables.reading import BAD_VALUE
-from millstream._tables.shapes import Array, Field, List, Map, Shape, Struct
-from millstream._tables.value_limits import limited_values
-from millstream._typed.codecs.avro import writer_schema
-from millstream._typed.codecs.avro.writer_schema import Node
+from millstream.shared.avro import writer_schema
+from millstream.shared.avro.writer_schema import Node
+from millstream.shared.tables import avro_scalars, shapes
+from millstream.shared.tables.conforming import list_of, map_of, scalar_values, struct_of, text_of
+from millstream.shared.tables.reading import BAD_VALUE
+from millstream.shared.tables.shapes import Array, Field, List, Map, Shape, Struct
+from millstream.shared.tables.value_limits import limited_values
 
 _NATIVE_TYPES = {
     **{name: name for name in ("boolean", "long", "float", "double", "string")},

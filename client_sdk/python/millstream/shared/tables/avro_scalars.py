@@ -9,10 +9,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from millstream._tables import shapes
-from millstream._tables.shapes import Array, Scalar
-from millstream._typed.codecs.avro.logical_types import INSTANTS, LOCAL_TIMESTAMPS, logical_type
-from millstream._typed.codecs.avro.writer_schema import Node
+from millstream.shared.avro.logical_types import INSTANTS, LOCAL_TIMESTAMPS, logical_type
+from millstream.shared.avro.writer_schema import Node
+from millstream.shared.tables import shapes
+from millstream.shared.tables.shapes import Array, Scalar
 
 _DECIMAL_BYTES = 16
 # Printing a number takes quadratic time.

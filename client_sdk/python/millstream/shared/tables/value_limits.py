@@ -13,8 +13,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from millstream._tables.conforming import list_of, map_of, struct_of
-from millstream._tables.shapes import Array, List, Map, Shape, Struct, time_range
+from millstream.shared.tables.conforming import list_of, map_of, struct_of
+from millstream.shared.tables.shapes import Array, List, Map, Shape, Struct, time_range
 
 #: A reader can pass this for nanoseconds that exceed 64 bits. pandas would take it for a null.
 TOO_MANY_NANOSECONDS = -(2**63)

@@ -10,9 +10,9 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from millstream._tables import shapes
-from millstream._tables.json_numbers import as_decimal
-from millstream._tables.shapes import Array, Field, List, Map, Scalar, Shape, Struct
+from millstream.shared.tables import shapes
+from millstream.shared.tables.json_numbers import as_decimal
+from millstream.shared.tables.shapes import Array, Field, List, Map, Scalar, Shape, Struct
 
 _AMBIGUOUS = "one of its fields has the name of another field in another version of its schema"
 

@@ -1,0 +1,1 @@
+"""Avro's schemas and primitive values, for typed topics, tables, searches and the registry."""
