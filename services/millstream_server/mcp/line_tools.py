@@ -8,7 +8,6 @@ from typing import Any
 from millstream import (
     AsyncSearch,
     InvalidRequestError,
-    UnsupportedError,
     async_search,
     async_search_trace,
 )
@@ -144,10 +143,10 @@ async def follow_request(call: ToolCall, arguments: RequestArguments) -> Report:
         try:
             if tree := await _trace_report(call, arguments):
                 return tree
-        except TimeoutError, UnsupportedError:
+        except TimeoutError:
             report.notes.append(
                 "Any spans are listed as lines, because their tree needs more time than the "
-                "deadline allows, or a broker newer than version 0.5.0."
+                "deadline allows."
             )
     report.notes += query_notes(request_id)
     if not lines.rows:
@@ -170,8 +169,7 @@ async def follow_request(call: ToolCall, arguments: RequestArguments) -> Report:
 
 
 async def _trace_report(call: ToolCall, arguments: RequestArguments) -> Report | None:
-    """Return the tree of a trace, or None if it has no spans. Raises TimeoutError and
-    UnsupportedError."""
+    """Return the tree of a trace, or None if it has no spans. Raises TimeoutError."""
     async with asyncio.timeout_at(call.deadline):
         trace = await async_search_trace(
             arguments.id, on_progress=call.on_progress, **call.options(arguments)

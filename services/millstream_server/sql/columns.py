@@ -159,7 +159,7 @@ class ValueTally:
         return best if 2 * self.fitting[best] > self.total else _TEXT
 
     def _allows_decimal(self) -> bool:
-        """The fractions of log lines are DOUBLE, on which queries for version 0.6.0 rely."""
+        """Only events have DECIMAL columns. The fractions of log lines are always DOUBLE."""
         if not self._scales or self.of_events < self.total:
             return False
         scale = max(self._scales)

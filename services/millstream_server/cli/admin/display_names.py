@@ -24,15 +24,8 @@ def user_labels(output: Output, admin: "Admin") -> UserLabels:
 
 
 def _display_names(admin: "Admin") -> dict[str, str]:
-    from millstream import UnsupportedError
-
-    try:
-        # A forbidden listing would appear in the audit log.
-        if "DESCRIBE" in admin.describe_permissions().cluster:
-            return {
-                account.name: account.display_name for account in admin.list_provider_accounts()
-            }
-    except UnsupportedError:  # the node is older than single sign-on
-        return {}
+    # A forbidden listing would appear in the audit log.
+    if "DESCRIBE" in admin.describe_permissions().cluster:
+        return {account.name: account.display_name for account in admin.list_provider_accounts()}
     caller = admin.describe_caller()
     return {caller.principal.removeprefix("User:"): caller.display_name}

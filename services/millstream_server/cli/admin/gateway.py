@@ -1,7 +1,6 @@
 """Calls the SDK for the commands that manage topics, groups and nodes, and returns documents."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin.documents import document, target_ids
@@ -162,12 +161,7 @@ def select_topics(admin: "Admin", entries: Sequence[str]) -> list[dict[str, Any]
 
 def restricted_principal(admin: "Admin") -> str:
     """Return the client's principal if ACLs restrict it, and otherwise the empty string."""
-    from millstream import UnsupportedError
-
-    try:
-        caller = admin.describe_caller()
-    except UnsupportedError:  # The node is older than ACLs.
-        return ""
+    caller = admin.describe_caller()
     is_restricted = caller.authorization_mode == "enforce" and not caller.super_user
     return caller.principal if is_restricted else ""
 
@@ -293,12 +287,11 @@ def log_bounds(
 
 
 def topic_usages(admin: "Admin", topics: Sequence[str]) -> "TopicUsageReport":
-    """Return the usage of topics with their partitions, or nothing if the broker is too old."""
-    from millstream import TopicUsageReport, UnsupportedError
+    """Return the usage of topics with their partitions."""
+    from millstream import TopicUsageReport
 
     if topics:
-        with suppress(UnsupportedError):
-            return admin.describe_topic_usage(topics, include_partitions=True)
+        return admin.describe_topic_usage(topics, include_partitions=True)
     return TopicUsageReport((), ())
 
 

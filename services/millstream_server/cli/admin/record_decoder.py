@@ -110,7 +110,6 @@ class RecordDecoder:
             MillstreamError,
             PermissionDeniedError,
             UnknownResourceError,
-            UnsupportedError,
         )
         from millstream_server.cli.admin.schema_sources import load_registered
         from millstream_server.schemas.decoding.decoder import Decoder
@@ -132,8 +131,7 @@ class RecordDecoder:
             self._misses[key] = monotonic() + _RETRY_S, failure
             if not isinstance(error, PermissionDeniedError):
                 self._outage = self._misses[key]
-            # A cluster without a registry has nothing to decode.
-            if not (self._has_warned or isinstance(error, UnsupportedError)):
+            if not self._has_warned:
                 self._has_warned = True
                 self._warn(f"warning: some records are not decoded, because {failure}")
         self._misses_left -= 1

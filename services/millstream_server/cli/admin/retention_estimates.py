@@ -70,7 +70,7 @@ def _missing_units(changes: Mapping[str, str | None]) -> str:
 
 
 def _unsealing(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
-    from millstream import MillstreamError, UnsupportedError
+    from millstream import MillstreamError
 
     policy = changes.get("cleanup.policy") or ""
     if "compact" not in policy:
@@ -78,8 +78,6 @@ def _unsealing(admin: "Admin", topic: str, changes: Mapping[str, str | None]) ->
     unknown = "any sealed records, which grow to their uncompressed size"
     try:
         (usage,) = admin.describe_topic_usage([topic]).topics
-    except UnsupportedError:
-        return ""  # A broker of this age does not seal.
     except MillstreamError as error:
         growth = f"{unknown} (there is no estimate: {error})"
     else:
@@ -124,7 +122,7 @@ def _queues_behind(admin: "Admin", topic: str) -> str:
 
     try:
         queues = admin.list_queues().queues
-    except MillstreamError:  # The broker is older than queues, or the user may not see them.
+    except MillstreamError:  # The user may not see the queues.
         return ""
     behind = [
         queue.group_id

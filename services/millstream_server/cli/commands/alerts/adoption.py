@@ -91,25 +91,17 @@ def _adopt_searches(invocation: Invocation, admin: "Admin") -> list["AlertChange
     from millstream import AlertChange
 
     searches = [search for search in admin.list_saved_searches() if search.owner == ANONYMOUS]
-    if searches and not invocation.dry_run:
+    if not invocation.dry_run:
         for search in searches:
             admin.save_search(search, replace=True, revision=search.revision)
-        if any(search.owner == ANONYMOUS for search in admin.list_saved_searches()):
-            raise CommandError(
-                "all rules have an owner now, but brokers of version 0.4.0 cannot adopt saved "
-                "searches: run the command again after the upgrade"
-            )
     return [AlertChange("search", search.name, "updated", ()) for search in searches]
 
 
 def _adopt_dashboards(invocation: Invocation, admin: "Admin") -> list["AlertChange"]:
     """Apply each dashboard without an owner again, which makes the caller its owner."""
-    from millstream import AlertChange, UnsupportedError
+    from millstream import AlertChange
 
-    try:
-        ownerless = [one for one in admin.list_dashboards() if one.owner == ANONYMOUS]
-    except UnsupportedError:  # Brokers of version 0.4.0 have no dashboards.
-        return []
+    ownerless = [one for one in admin.list_dashboards() if one.owner == ANONYMOUS]
     changes = []
     for dashboard in ownerless:
         if dashboard.hidden_panels:  # Applying the visible panels would delete the others.

@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.commands.clusters import legacy_health
 from millstream_server.cli.commands.clusters.broker_probe import probe_brokers
 from millstream_server.cli.commands.clusters.health_assessment import (
     Assessment,
@@ -64,17 +63,10 @@ def assess_cluster(invocation: Invocation) -> Assessment:
 
 
 def _request_assessment(admin: "Admin") -> Assessment:
-    from millstream import UnsupportedError
-
     # The probe comes first, because a broker may be fenced while the probe waits for it.
     probe = probe_brokers(admin, gateway.describe_cluster(admin)["nodes"])
-    try:
-        reported = admin.describe_health()
-    except UnsupportedError:
-        return legacy_health.assess_locally(admin, probe)
-    if (counts := reported_counts(reported)) is None:
-        return legacy_health.complete(reported, admin, probe)
-    figures = counts._asdict()
+    reported = admin.describe_health()
+    figures = reported_counts(reported)._asdict()
     if reported.backup_age_ms is not None:
         figures["backup_age_seconds"] = reported.backup_age_ms // 1000
     return Assessment(findings_of(reported.findings, probe.silent_ids), figures)

@@ -96,8 +96,8 @@ def findings_of(
     return (*not_responding(set(silent_ids).difference(*failed_ids)), *findings)
 
 
-def reported_counts(health: "ClusterHealth") -> ClusterCounts | None:
-    """Return the broker's counts, or None if it is too old to report all of them."""
+def reported_counts(health: "ClusterHealth") -> ClusterCounts:
+    """Return the broker's counts."""
     counts = (
         health.broker_count,
         health.coordinator_count,
@@ -106,4 +106,4 @@ def reported_counts(health: "ClusterHealth") -> ClusterCounts | None:
         health.leaderless_partition_count,
         health.under_replicated_partition_count,
     )
-    return None if None in counts else ClusterCounts._make(counts)
+    return ClusterCounts._make(counts)

@@ -103,20 +103,13 @@ def elect(
 def _preview_election(
     invocation: Invocation, admin: Any, kind: str, chosen: Mapping[PartitionId, int | None] | None
 ) -> None:
-    from millstream import UnsupportedError
-
     subject = "all partitions" if chosen is None else counted(len(chosen), "partition")
-    summary = f"would elect {kind} leaders of {subject}"
     if kind == "unclean":
         invocation.output.warn(
             "warning: an unclean election loses the acknowledged records that the new leader lacks"
         )
-    try:
-        rows = gateway.elect_leaders(admin, kind, chosen, validate_only=True)
-    except UnsupportedError as error:
-        invocation.output.note(f"{summary}, but cannot name them: {error.message}")
-        return
-    invocation.output.note(summary)
+    rows = gateway.elect_leaders(admin, kind, chosen, validate_only=True)
+    invocation.output.note(f"would elect {kind} leaders of {subject}")
     table = Table(_ELECTED_COLUMNS, rows, empty="No partition needs an election.")
     invocation.output.show(rows, table)
 

@@ -61,5 +61,5 @@ def confirm(invocation: Invocation) -> None:
 def _check_nodes_agree(admin: "Admin") -> None:
     """Raise CommandError if a node has a lower value that cannot be confirmed."""
     for finding in admin.describe_health().findings:
-        if finding.code in (FindingCode.RETENTION_MISMATCH, FindingCode.RETENTION_AWAITS_UPGRADE):
+        if finding.code == FindingCode.RETENTION_MISMATCH:
             raise CommandError(f"nothing can be confirmed yet: {finding.text}")

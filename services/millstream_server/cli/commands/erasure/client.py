@@ -7,7 +7,6 @@ from contextlib import contextmanager
 import grpc
 
 from millstream import TimedOutError
-from millstream._admin.quorum import check_positions
 from millstream._client.async_client import AsyncClient
 from millstream._client.loop_thread import LoopThread
 from millstream._client.methods import Method
@@ -39,7 +38,6 @@ class ErasureClient:
 
     async def _plan(self, request: pb.PlanErasureRequest, bar: ProgressBar) -> pb.ErasurePlan:
         client = self._client
-        await check_positions(client.call, [request.query])
         self._address = address = client.addresses.current()
         call = pb_grpc.ErasureServiceStub(client.channel(address)).PlanErasure(request)
         responses = aiter(call)

@@ -104,16 +104,6 @@ def erase(
     )
     with connect(invocation) as client:
         plan = client.plan(request)
-        if anywhere and not plan.HasField("further_record_count"):
-            raise CommandError(
-                "the broker runs version 0.4.0, which lacks --anywhere, so nothing was erased; "
-                "upgrade all brokers first"
-            )
-        if dead_letters and not plan.includes_dead_letters:
-            raise CommandError(
-                "the broker runs a version before 0.6.0, which lacks --dead-letters, so nothing "
-                "was erased; name the dead-letter topics instead"
-            )
         _erase(
             invocation,
             client,

@@ -85,12 +85,7 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
 
 def show_further_records(output: Output, plan: pb.ErasurePlan) -> None:
     """Warn if the text remains in places that the plan does not cover."""
-    if not plan.HasField("further_record_count"):
-        output.warn(
-            "the text may remain in keys, names, long lines and the headers host, file and "
-            "service, where a broker of version 0.4.0 does not look; erase again after the upgrade"
-        )
-    elif plan.further_record_count:
+    if plan.further_record_count:
         output.warn(
             f"the text remains in {counted(plan.further_record_count, 'further record')}, in a key "
             "or in the name of a field or header; add --anywhere to erase those too"
@@ -98,10 +93,9 @@ def show_further_records(output: Output, plan: pb.ErasurePlan) -> None:
 
 
 def further_document(plan: pb.ErasurePlan) -> dict[str, Any]:
-    """Return where the text may remain, for scripts. An unknown count is null."""
-    is_known = plan.HasField("further_record_count")
+    """Return where the text may remain, for scripts."""
     return {
-        "furtherRecordCount": plan.further_record_count if is_known else None,
+        "furtherRecordCount": plan.further_record_count,
         "omittedDeadLetterTopics": list(plan.omitted_dead_letter_topics),
         "missesSchemaVersions": plan.misses_schema_versions,
     }

@@ -12,7 +12,7 @@ from millstream_server.cli.invocation.output import Column
 from millstream_server.cluster.health_rules import is_near_deletion
 
 if TYPE_CHECKING:
-    from millstream import Admin, GroupLag, PartitionLag
+    from millstream import Admin, PartitionLag
 
 Document = dict[str, Any]
 PARTITION_COLUMNS = (
@@ -40,7 +40,7 @@ def describe_group(admin: "Admin", name: str) -> Document:
         for owned in member["owned"]
         for partition in owned["partitions"]
     }
-    group = _group_lag(admin, name)
+    group = next(iter(admin.describe_lag([name], include_partitions=True).groups), None)
     partitions = (*group.partitions, *group.uncommitted_partitions) if group else ()
     judged = {(each.topic, each.partition): each for each in partitions}
     partition_ids = sorted({*committed, *owners, *judged})
@@ -58,15 +58,6 @@ def describe_group(admin: "Admin", name: str) -> Document:
         "possibleLag": possible if possible > lag else None,
         "status": group.status if group else "unknown",
     }
-
-
-def _group_lag(admin: "Admin", name: str) -> "GroupLag | None":
-    from millstream import UnsupportedError
-
-    try:
-        return next(iter(admin.describe_lag([name], include_partitions=True).groups), None)
-    except UnsupportedError:  # Nodes of 0.2.0 do not have the call.
-        return None
 
 
 def _row(

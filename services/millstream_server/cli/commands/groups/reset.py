@@ -158,7 +158,8 @@ def reset(
                 "specify a topic with --topic"
             )
         done = execute and not invocation.dry_run
-        if is_one_partition and _reset_one(invocation, admin, group, plan[0], expected, done=done):
+        if is_one_partition:
+            _reset_one(invocation, admin, group, plan[0], expected, done=done)
             return
         if done:
             partition_ids = {(each.topic, each.partition): each.offset for each in plan}
@@ -177,27 +178,20 @@ def _reset_one(
     expected: int | Literal["any"] | None,
     *,
     done: bool,
-) -> bool:
-    """Make or preview the reset of a partition that a member may own. Returns False if the cluster
-    is too old for that, but can still reset a group without members."""
-    from millstream import TopicPartition, UnsupportedError
+) -> None:
+    """Make or preview the reset of a partition that a member may own."""
+    from millstream import TopicPartition
 
     partition = TopicPartition(planned.topic, planned.partition)
-    try:
-        result = admin.reset_partition(
-            group, partition, planned.offset, if_committed=expected, validate_only=not done
-        )
-    except UnsupportedError:
-        if expected != "any":
-            raise
-        return False
+    result = admin.reset_partition(
+        group, partition, planned.offset, if_committed=expected, validate_only=not done
+    )
     rows = [_row(replace(planned, committed=result.committed_offset))]
     invocation.output.show(rows, Table(_COLUMNS, rows))
     if done or result.was_done_before:
         note_result(invocation, group, result)
     else:
         note_preview(invocation, "reset", group, result, ["--to-offset", str(result.offset)])
-    return True
 
 
 def _row(planned: PlannedReset) -> dict[str, Any]:

@@ -7,7 +7,6 @@ from itertools import count, islice
 
 from millstream import MillstreamError, Policy, UsageGroup
 from millstream._search.local_buckets import DAY_MS
-from millstream._search.newer_terms import has_positions
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -17,6 +16,7 @@ _SPARING_WARNINGS = "NOT level>=warning"
 _CANDIDATES_MAX = 5
 _NAME_WORDS_MAX = 3
 _NAME_WORD = re.compile(r"[a-z0-9]{1,30}")
+_POSITION_TERM = re.compile(r"(?<![^\s(])@(?:partition|offset|record)\b")
 
 
 def older_lines_hint(session: SearchSession, start_ms: int, present_ms: int) -> str:
@@ -73,13 +73,13 @@ def policy_hint(session: SearchSession, patterns: Sequence[UsageGroup], times_ms
 
 
 def _would_drop_lines(session: SearchSession, where: str, times_ms: range) -> bool:
-    if has_positions(where):  # A policy acts before a line has a position.
+    if _POSITION_TERM.search(session.query):  # A policy acts before a line has a position.
         return False
     try:
         query = f"mentions=<both> {where}"
         return session.first_time_ms(query, since=times_ms.start, until=times_ms.stop) is not None
     except MillstreamError:
-        return False  # Version 0.5.0 rejects the query, and its drop would not spare all errors.
+        return False  # The table is valid without this hint.
 
 
 def _narrowed(query: str, condition: str) -> str:

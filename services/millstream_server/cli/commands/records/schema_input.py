@@ -116,7 +116,7 @@ def hinting_at_schema(output: Output, producer: "Producer", topic: str) -> Itera
     subject = f"{topic}-value"
 
     async def look_up() -> None:
-        with suppress(MillstreamError):  # Older brokers have no registry.
+        with suppress(MillstreamError):  # A failed lookup only costs the hint.
             request = ListSubjectsRequest(prefix=subject)
             listed = await producer._dispatcher._client.call(LIST_SUBJECTS, request)
             if any(each.name == subject for each in listed.subjects):

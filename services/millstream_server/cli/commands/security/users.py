@@ -83,18 +83,14 @@ def warn_if_unknown(output: Output, admin: "Admin", name: str) -> None:
 def check_lockout(invocation: Invocation, admin: "Admin", name: str) -> None:
     """Warn if a new local user may lock out a colleague who has never logged in. The cluster itself
     rejects the names of those who have, which a dry run reports with a CommandError."""
-    from millstream import UnsupportedError
     from millstream.v1.login_service_pb2 import DescribeLoginRequest
     from millstream_server.cli.admin import login_calls
 
     if "@" not in name and not invocation.dry_run:
         return
-    try:
-        login = login_calls.call(
-            invocation.client_config(), login_calls.DESCRIBE_LOGIN, DescribeLoginRequest()
-        )
-    except UnsupportedError:  # the node is older than single sign-on
-        return
+    login = login_calls.call(
+        invocation.client_config(), login_calls.DESCRIBE_LOGIN, DescribeLoginRequest()
+    )
     if not login.single_sign_on:
         return
     if any(account.name == name for account in admin.list_provider_accounts()):

@@ -148,7 +148,7 @@ def _note_tiering(
     invocation: Invocation, admin: "Admin", topic: Mapping[str, Any], settings: Mapping[str, str]
 ) -> None:
     """Say why the settings of tiering have no effect, or how long the archive keeps the records."""
-    from millstream import MillstreamError, UnsupportedError
+    from millstream import MillstreamError
 
     name, is_switched = topic["name"], REMOTE_STORAGE_ENABLE in settings
     is_enabled = tiers.is_enabled({"configs": {**topic["configs"], **settings}})
@@ -161,8 +161,6 @@ def _note_tiering(
             obstacle = "" if is_enabled else f"the topic lacks {REMOTE_STORAGE_ENABLE}=true"
             if is_switched and not invocation.dry_run:
                 notes = tiers.retention(admin, name)
-    except UnsupportedError:
-        obstacle = "there is no tiered storage in the brokers' version"
     except MillstreamError as error:  # The change itself has succeeded.
         obstacle, notes = "", [f"cannot check that the cluster has an archive: {error}"]
     if obstacle:

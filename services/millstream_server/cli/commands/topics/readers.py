@@ -13,15 +13,13 @@ def readers_by_topic(
     invocation: Invocation, admin: "Admin", topics: Sequence[str]
 ) -> dict[str, list["TopicReader"]]:
     """Return the known readers of these topics, and warn if some may be missing. The result is
-    empty if the lookup fails, which must not prevent a command, or if the broker is too old."""
-    from millstream import MillstreamError, UnsupportedError
+    empty if the lookup fails, which must not prevent a command."""
+    from millstream import MillstreamError
 
     if not topics:
         return {}
     try:
         readers = admin.list_readers(topics)
-    except UnsupportedError:
-        return {}
     except MillstreamError as error:
         invocation.output.warn(f"warning: the readers are unknown: {invocation.explain(error)}")
         return {}

@@ -91,14 +91,12 @@ def _usages_if_tiered(
 ) -> dict[str, "TopicUsage"]:
     """Return the usage of all topics if one of these is tiered. Without any leader, all brokers may
     be down, and the command must not wait for them."""
-    from millstream import MillstreamError, UnsupportedError
+    from millstream import MillstreamError
 
     if not any(map(tiers.is_enabled, topics)) or not _partition_ids(topics):
         return {}
     try:
         usages = admin.describe_topic_usage().topics
-    except UnsupportedError:
-        return {}
     except MillstreamError as error:
         invocation.output.warn(f"the sizes in the archive are unknown: {error}")
         return {}
@@ -325,7 +323,7 @@ def delete(
 
 def _subjects_of(admin: "Admin", topics: Sequence[str]) -> list[str]:
     """Return the visible subjects of topics, those of their values first. A listing by prefix
-    causes no denial, and older brokers have no registry."""
+    causes no denial."""
     from millstream import MillstreamError
 
     try:

@@ -16,7 +16,6 @@ from millstream import (
     QuerySyntaxError,
     ResourceAlreadyExistsError,
     SavedSearch,
-    UnsupportedError,
 )
 from millstream.testing import Cluster
 from millstream_server.alerts.decisions import silence
@@ -317,27 +316,6 @@ def test_the_sdk_saves_searches_and_raises_specific_errors(admin):
         admin.create_alert(AlertRule("a", "logs", "(", above=1))
     with pytest.raises(InvalidRequestError, match="window_ms"):
         admin.create_alert(AlertRule("a", "logs", above=1, window_ms="5m"))
-
-
-def test_a_cluster_that_may_still_be_rolled_back_stores_no_rule():
-    with (
-        Cluster(metadata_version_max=5) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        assert admin.list_alerts() == admin.list_alert_history() == []
-        with pytest.raises(UnsupportedError, match=r"^(?!.*0\.3\.0).*need metadata version 7"):
-            admin.create_alert(AlertRule("a", "logs", above=1))
-
-
-def test_a_backtest_is_rejected_while_a_broker_might_ignore_its_delays():
-    with (
-        Cluster(metadata_version_max=12) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        admin.create_topics(["logs"])
-        assert admin.test_alert(AlertRule("", "logs", above=1), since="1h").firings == ()
-        with pytest.raises(UnsupportedError, match="metadata version 13"):
-            admin.test_alert(AlertRule("", "logs", above=1, for_ms=60_000), since="1h")
 
 
 def test_describe_names_the_command_that_forgets_a_silent_service(run, admin, address, monkeypatch):

@@ -35,7 +35,7 @@ async def url_with_point(folder, cut_ms):
 
 
 @pytest.mark.parametrize(
-    ("sequence", "copy_ms"), [(0, CUT_MS - 1), (2, CUT_MS + 1)], ids=["older broker", "jump back"]
+    ("sequence", "copy_ms"), [(0, CUT_MS - 1), (2, CUT_MS + 1)], ids=["earlier time", "jump back"]
 )
 async def test_force_for_an_older_copy_of_the_archive_spares_the_continuous_backup(
     tmp_path, sequence, copy_ms

@@ -149,37 +149,11 @@ def test_a_new_broker_applies_the_size_limit_that_the_cluster_remembers(operator
         wait_until(operator.start_offset, "the deletion")
 
 
-@pytest.mark.full
-def test_a_setting_that_is_forgotten_or_mistyped_before_it_was_remembered_deletes_nothing(operator):
-    operator.write_long_ago(30 * DAY_MS, log_retention_ms=90 * DAY_MS, metadata_version_max=5)
-    for version, remedy in ((5, "finish the upgrade"), (0, "7d instead of no limit")):
-        with operator.started(metadata_version_max=version):
-            operator.await_warning(remedy)
-            operator.run("cluster confirm-retention --dry-run", exit_code=1 if version else 0)
-            operator.await_retention_check()
-            assert (operator.start_offset(), operator.described()) == (0, -1)
-    with operator.started(log_retention_ms=9 * DAY_MS):
-        operator.await_warning("9d instead of no limit")
-        operator.await_retention_check()
-        assert operator.start_offset() == 0
-    with operator.started(log_retention_ms=90 * DAY_MS):
-        assert operator.described() == 90 * DAY_MS
-        wait_until(lambda: operator.admin.describe_health().status == "OK", "the new report")
-
-
 def test_health_names_the_broker_whose_value_differs():
     retention = [RetentionFacts("log.retention.ms", 90, {1: 90, 2: 7, 3: 90})]
     finding = find_problems(ClusterFacts([], [], True, True, [], {}, retention=retention))[-1]
     assert (finding.node_ids, finding.advisory) == ((2,), True)
     assert "set log.retention.ms=90, or lower it on nodes 1 and 3 too" in finding.text
-
-
-@pytest.mark.parametrize(("days", "settings"), [(7, {}), (90, {"log_retention_ms": 90 * DAY_MS})])
-def test_records_that_expire_during_an_upgrade_need_no_confirmation(operator, days, settings):
-    operator.write_long_ago(days * DAY_MS + 60_000, metadata_version_max=5, **settings)
-    with operator.started(**settings):
-        wait_until(lambda: operator.start_offset() == 10, "the deletion")
-        operator.run("health")
 
 
 def test_lowering_the_retention_of_a_topic_says_how_much_it_deletes(operator):

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from millstream import Admin, Dashboard, DashboardPanel, UnsupportedError
+from millstream import Admin, Dashboard, DashboardPanel
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 
@@ -117,13 +117,3 @@ def test_the_overview_can_be_copied_but_not_deleted(run, admin):
     assert "is built in" in run("dashboard delete Overview --yes", succeeds=False)
     assert "dashboard Mine deleted" in run("dashboard delete Mine --yes")
     assert "there is no dashboard 'Mine'" in run("dashboard export Mine", succeeds=False)
-
-
-def test_only_the_overview_exists_until_the_upgrade_is_final():
-    with (
-        Cluster(metadata_version_max=13) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        with pytest.raises(UnsupportedError, match="dashboards need metadata version 14"):
-            admin.apply_dashboards([Dashboard("Early")])
-        assert [dashboard.name for dashboard in admin.list_dashboards()] == ["Overview"]

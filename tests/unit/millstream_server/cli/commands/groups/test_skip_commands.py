@@ -308,16 +308,3 @@ def test_one_partition_is_reset_while_the_group_has_a_member(stuck):
         whole_topic = f"group reset {stuck.name} -t {stuck.name} --to-latest -b {stuck.servers}"
         assert "members" in stuck.run_words([*whole_topic.split(), "--execute"])[2]
         assert "single partition" in stuck.run_words([*whole_topic.split(), "--if-committed=1"])[2]
-
-
-def test_a_cluster_that_is_not_upgraded_still_resets_a_partition_without_members(capsys):
-    with (
-        Cluster(config={"metadata.version.max": 16}) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        stuck = Stuck(cluster, admin, capsys, "orders")
-        stuck.fill(5, 4)
-        assert "need metadata version 17" in stuck.run("")[2]
-        conditional = stuck.run("--to-earliest --if-committed 4 --execute", "reset")
-        assert "need metadata version 17" in conditional[2]
-        assert (stuck.run("--to-offset 2 --execute", "reset")[0], stuck.committed()) == (0, 2)

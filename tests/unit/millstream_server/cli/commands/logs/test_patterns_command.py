@@ -10,14 +10,10 @@ from millstream import (
     Admin,
     NewTopic,
     Producer,
-    UnsupportedError,
     async_search_patterns,
     search_patterns,
 )
-from millstream._search.listing import ListingSearch
 from millstream.testing import Cluster
-from millstream.v1.search_patterns_pb2 import ListPatternsRequest
-from millstream.v1.search_service_pb2 import ListPatternsResponse
 from millstream_server.cli.main import main
 
 pytestmark = pytest.mark.slow
@@ -88,13 +84,6 @@ def test_problems_count_each_trace_once_and_show_their_consequences(run):
     assert (found["occurrences"], found["count"], found["place"]) == (3, 6, "pay (api.py)")
     assert found["consequences"][0]["count"] == 3
     assert run("--problems", "placed")[:2] == (1, "")
-
-
-def test_a_broker_that_lists_patterns_instead_of_problems_is_unsupported():
-    listing = ListingSearch(ListPatternsRequest(problems=True), allow_partial=False)
-    listing.check_supported(ListPatternsResponse(summary={"has_problems": True}))
-    with pytest.raises(UnsupportedError):
-        listing.check_supported(ListPatternsResponse(summary={"lines": 1}))
 
 
 def test_a_cut_list_of_patterns_says_so_on_both_streams(run):

@@ -4,10 +4,9 @@ import json
 
 import pytest
 
-from millstream import Producer, UnsupportedError, async_search_counts, search_counts
+from millstream import Producer, async_search_counts
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
-from millstream_server.search.gather.search import Search
 from millstream_server.search.results.counts import merge as totals
 
 pytestmark = pytest.mark.slow
@@ -93,18 +92,6 @@ async def test_the_sdk_reports_skipped_values_and_the_cut(address):
     )
     assert (groups[0].stats, groups[0].skipped) == ({name: 1, "sum(x)": None}, {name: 1})
     assert (groups.cut.total_series, groups.cut.omitted_max) == (2, 30)
-
-
-def test_the_sdk_rejects_a_broker_that_ignores_statistics(address, monkeypatch):
-    def old_response(search, respond=Search._response, **parts):
-        response = respond(search, **parts)
-        response.progress.supports_statistics = False
-        return response
-
-    monkeypatch.setattr(Search, "_response", old_response)
-    assert search_counts("web", allow_cut=True, bootstrap_servers=address)[0].count == 730
-    with pytest.raises(UnsupportedError, match="cannot compute statistics"):
-        search_counts("web", stats="sum(n)", bootstrap_servers=address)
 
 
 @pytest.mark.parametrize(

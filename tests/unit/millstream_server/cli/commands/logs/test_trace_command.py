@@ -7,9 +7,8 @@ from dataclasses import replace
 import pytest
 
 import millstream
-from millstream import Producer, UnsupportedError
+from millstream import Producer
 from millstream.testing import Cluster
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cli.commands.logs.rendering.terminal_text import painted, total_width
 from millstream_server.cli.commands.logs.rendering.traces import waterfall
 from millstream_server.cli.main import main
@@ -17,7 +16,6 @@ from millstream_server.mcp.arguments import RequestArguments
 from millstream_server.mcp.call import ToolCall
 from millstream_server.mcp.line_tools import follow_request
 from millstream_server.mcp.report import text_of
-from millstream_server.search.traces import call
 from tests.fakes.assistant import Response
 from tests.fakes.trace_lines import START_MS, TRACE, line, span
 from tests.waiting import LIMIT_S
@@ -192,13 +190,11 @@ def test_events_and_links_are_in_the_waterfall_in_json_and_in_mcp(address, run):
     assert row["links"] == [{"trace_id": "c" * 32, "span_id": "d" * 16}]
 
 
-def test_without_the_call_the_sdk_names_the_version_and_mcp_lists_lines(address, monkeypatch):
-    def reject(text):
-        raise ServiceError(Reason.UNSUPPORTED, "unknown method")
+def test_mcp_lists_the_spans_as_lines_if_their_tree_misses_the_deadline(address, monkeypatch):
+    async def too_slow(*_, **__):
+        raise TimeoutError
 
-    monkeypatch.setattr(call, "id_in", reject)
-    with pytest.raises(UnsupportedError, match=r"cannot show traces.* 0\.5\.0"):
-        millstream.search_trace(TRACE, bootstrap_servers=address)
+    monkeypatch.setattr("millstream_server.mcp.line_tools.async_search_trace", too_slow)
     response = asyncio.run(follow(address))
     assert len(response.rows) == len(RECORDS)
     assert "Any spans are listed as lines" in response.notes

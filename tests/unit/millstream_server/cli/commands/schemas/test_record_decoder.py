@@ -9,7 +9,6 @@ from millstream import (
     PermissionDeniedError,
     TimedOutError,
     UnknownResourceError,
-    UnsupportedError,
 )
 from millstream.record.schema_ids import prefix
 from millstream_server.cli.admin import record_decoder
@@ -33,16 +32,15 @@ class FailingRegistry:
         return [each.problem for each in self._decoder.batch(BATCH)[1]]
 
 
-@pytest.mark.parametrize(("error", "warnings"), [(TimedOutError, 1), (UnsupportedError, 0)])
-def test_one_failure_of_the_registry_pauses_all_lookups(error, warnings, monkeypatch):
+def test_one_failure_of_the_registry_pauses_all_lookups(monkeypatch):
     monkeypatch.setattr(record_decoder, "monotonic", lambda: 1000.0)
-    registry = FailingRegistry(error("why"))
+    registry = FailingRegistry(TimedOutError("why"))
     assert registry.problems() == ["the schema could not be looked up: why"] * 100
     registry.problems()
     assert registry.lookups == [1]
     monkeypatch.setattr(record_decoder, "monotonic", lambda: 2000.0)
     registry.problems()
-    assert (registry.lookups, len(registry.warnings)) == ([1, 1], warnings)
+    assert (registry.lookups, len(registry.warnings)) == ([1, 1], 1)
 
 
 @pytest.mark.parametrize("error", [UnknownResourceError, PermissionDeniedError])

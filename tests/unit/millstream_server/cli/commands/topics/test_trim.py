@@ -139,10 +139,9 @@ def test_a_broker_that_does_not_report_its_files_is_named(topic, monkeypatch):
     assert "may still be in the files of broker" in topic.run("trim -o -3 -y")[2]
 
 
-@pytest.mark.parametrize("error", [millstream.UnsupportedError, millstream.PermissionDeniedError])
-def test_a_trim_that_cannot_be_checked_succeeds_with_a_warning(topic, monkeypatch, error):
+def test_a_trim_that_cannot_be_checked_succeeds_with_a_warning(topic, monkeypatch):
     def reject(*_, **__):
-        raise error("rejected")
+        raise millstream.PermissionDeniedError("rejected")
 
     monkeypatch.setattr(Admin, "describe_topic_usage", reject)
     code, _, err = topic.run("trim -o -3 -y")

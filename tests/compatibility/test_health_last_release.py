@@ -1,4 +1,4 @@
-"""The health commands keep their output and their exit codes with brokers of earlier releases."""
+"""The health commands keep their output and their exit codes with brokers of the last release."""
 
 import json
 
@@ -16,13 +16,8 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.full
 
 
-@pytest.mark.parametrize(
-    ("version", "count_without_quorum"),
-    # Without a quorum, brokers up to 0.3.0 reject a new client, so there are no counts.
-    [("0.2.0", None), ("0.3.0", None), (LAST_VERSION, 1)],
-)
-def test_advice_and_failures_are_distinguished(version, count_without_quorum, tmp_path, capsys):
-    old = unpack_release(tmp_path, RELEASES[version])
+def test_advice_and_failures_are_distinguished(tmp_path, capsys):
+    old = unpack_release(tmp_path, RELEASES[LAST_VERSION])
 
     def prepare(plan):
         format_folders(plan)
@@ -50,5 +45,4 @@ def test_advice_and_failures_are_distinguished(version, count_without_quorum, tm
             cluster.kill(second_broker.name)
             wait_until(lambda: check("is down") == (1, 1), "the killed broker")
             cluster.kill(voter.name)
-            expected = 1, count_without_quorum
-            wait_until(lambda: check("the metadata quorum") == expected, "the lost quorum")
+            wait_until(lambda: check("the metadata quorum") == (1, 1), "the lost quorum")
