@@ -6,12 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from millstream._client.async_client import AsyncClient
 from millstream._client.schema_methods import GET_SCHEMA, GET_SCHEMA_VERSION
-from millstream._errors import (
-    PermissionDeniedError,
-    UnavailableError,
-    UnknownResourceError,
-    UnsupportedError,
-)
+from millstream._errors import PermissionDeniedError, UnavailableError, UnknownResourceError
 from millstream._typed.decoding import lookup_request
 from millstream.record.schema_ids import SchemaKey
 from millstream.v1 import schema_service_pb2 as pb
@@ -36,7 +31,7 @@ async def look_up_latest(client: AsyncClient, topic: str) -> pb.GetSchemaRespons
     try:
         request = pb.GetSchemaVersionRequest(subject=f"{topic}-value")
         found = await client.call(GET_SCHEMA_VERSION, request)
-    except UnknownResourceError, PermissionDeniedError, UnsupportedError:
+    except UnknownResourceError, PermissionDeniedError:
         return None
     return await look_up(client, found.version.id)
 

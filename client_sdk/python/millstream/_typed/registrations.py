@@ -12,7 +12,6 @@ from millstream._errors import (
     MillstreamError,
     TimedOutError,
     UnknownResourceError,
-    UnsupportedError,
 )
 from millstream._typed.decoding import lookup_request
 from millstream._typed.topic import Topic
@@ -99,8 +98,6 @@ class Registrations:
             # Whatever has happened to the schema, the record is not sent.
             action = "register" if self._may_register else "look up"
             text = f"cannot {action} the schema of {topic}: {error.message}"
-            if isinstance(error, UnsupportedError):
-                text += "; typed topics need Millstream 0.7.0 or later on every node"
             details = {**error.details, UNREGISTERED_TOPIC: topic.name}
             raise type(error)(text, indeterminate=False, details=details)
         task.result()

@@ -9,7 +9,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from millstream.v1 import schema_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.schemas.formats.model import TEXT_BYTES_MAX
-from tests.fakes.schema_registry import Broker, Quorum, code_of, failure, record, referring
+from tests.fakes.schema_registry import code_of, failure, record, referring
 
 MONEY = record("cents", name="Money")
 OPEN = pb.Schema(type="SCHEMA_TYPE_JSON", text='{"type": "object", "title": "Order"}')
@@ -230,9 +230,3 @@ async def test_only_the_mode_import_lets_a_registration_choose_its_numbers(broke
         42205,
         "the id 7 already belongs to a different schema",
     )
-
-
-async def test_changes_wait_for_the_upgrade_of_all_nodes():
-    broker = Broker(Quorum(metadata_version=16))
-    assert await code_of(broker.register("a", record("id"))) is Reason.UNSUPPORTED
-    assert not (await broker.call("ListSubjects")).subjects
