@@ -9,7 +9,7 @@ from copy import deepcopy
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from millstream._admin.alerts.kinds import is_observing
+from millstream.shared.alert_kinds import is_observing
 from millstream.v1 import alert_service_pb2 as public
 from millstream.v1.dashboard_service_pb2 import Dashboard
 from millstream.v1.saved_search_service_pb2 import SavedSearch

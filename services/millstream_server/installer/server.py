@@ -233,15 +233,16 @@ def _check_logins(invocation: Invocation, config: "NodeConfig") -> None:
 def has_had_users(invocation: Invocation, admin: "Admin") -> bool:
     """Return True if the cluster shows any trace of a user. The first user's ACLs alone are from an
     interrupted run, because deleting that user would have left its name in ``local_names``."""
-    from millstream._client.methods import LIST_USERS
-    from millstream.v1.security_service_pb2 import ListUsersRequest
+    from millstream.shared.rpc_method import method_of
+    from millstream.v1.security_service_pb2 import ListUsersRequest, ListUsersResponse
     from millstream_server.cli.admin import login_calls
 
     first_acls = granted_acls(USER_PREFIX + _FIRST_USER, None, None, None, None, is_admin=True)
     if admin.list_tokens() or any(acl not in first_acls for acl in admin.list_acls()):
         return True
     # The SDK does not return the names of former users.
-    listed = login_calls.call(invocation.client_config(), LIST_USERS, ListUsersRequest())
+    method = method_of(ListUsersRequest, ListUsersResponse)
+    listed = login_calls.call(invocation.client_config(), method, ListUsersRequest())
     return bool(listed.users or listed.provider_users or listed.local_names)
 
 

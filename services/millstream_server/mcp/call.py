@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from millstream import SearchProgress
-from millstream._client.options import ClientOptions
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.mcp.arguments import (
     WHOLE_RETENTION,
@@ -21,7 +20,7 @@ class ToolCall:
     """The connection settings, deadline and progress of one tool call."""
 
     #: The keyword arguments with which the SDK connects.
-    settings: ClientOptions
+    settings: dict[str, Any]
     start_ms: int
     #: The event loop's time at which the search is stopped.
     deadline: float

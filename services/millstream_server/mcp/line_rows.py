@@ -5,8 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from millstream import InvalidRequestError, SearchHit
-from millstream._search.core_fields import as_text
-from millstream._search.results import exception_titles
+from millstream.shared.tooling.hits import as_text, exception_titles
 from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.records.decoded_output import identifying_key, readable
 from millstream_server.mcp.marking import ELLIPSIS, shortened, size_of

@@ -11,11 +11,9 @@ from millstream import (
     async_search,
     async_search_trace,
 )
-from millstream._search.state import SearchState
-from millstream._search.stream import new_stream
+from millstream.shared.tooling.searches import async_search_record
 from millstream.shared.units.formats import format_timestamp
 from millstream.shared.wording import counted
-from millstream.v1 import search_service_pb2 as pb
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.records.decoded_output import readable
 from millstream_server.logs.fields.traces.spans import may_be_span
@@ -184,11 +182,9 @@ async def _trace_report(call: ToolCall, arguments: RequestArguments) -> Report |
 async def read_line(call: ToolCall, arguments: LineArguments) -> Report:
     """Return a part of one stored line. The first part also has the record's key and headers."""
     topic, partition, offset = parse_reference(arguments.ref)
-    offsets = pb.SearchOffsets(partition=partition, start_offset=offset, end_offset=offset + 1)
-    request = pb.SearchRequest(topics=[topic], offsets=offsets)
-    stream = new_stream(SearchState(request, allow_partial=False), call.settings)
+    search = async_search_record(topic, partition, offset, **call.settings)
     async with asyncio.timeout_at(call.deadline):
-        hits = [hit async for hit in AsyncSearch(stream)]
+        hits = [hit async for hit in search]
     if not hits:
         return error_report("No line has this ref. Retention or an erasure may have removed it.")
     hit = hits[0]

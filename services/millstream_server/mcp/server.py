@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import Mapping
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 from mcp import types
@@ -11,7 +11,6 @@ from mcp.server.lowlevel import Server
 from mcp.server.stdio import stdio_server
 
 from millstream import MillstreamError, QuerySyntaxError, UnknownTopicError, __version__
-from millstream._client.options import ClientOptions
 from millstream.shared.units.formats import format_duration
 from millstream.transport.shielding import shield
 from millstream_server.cli.invocation.failures import CommandError
@@ -90,7 +89,7 @@ async def run_tool(
     # Each call reconnects with the current credentials, so `millstream login` needs no restart.
     invocation = invocation.with_current_session()
     try:
-        settings = cast(ClientOptions, invocation.client_options())
+        settings = invocation.client_options()
         report = await tool.function(ToolCall(settings, now_ms(), deadline), arguments)
         if isinstance(arguments, Scope) and arguments.topics == LOG_TOPICS:
             report.notes.append(_ONLY_LOGS)

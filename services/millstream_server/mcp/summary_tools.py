@@ -15,8 +15,8 @@ from millstream import (
     async_search_fields,
     async_search_patterns,
 )
-from millstream._search.local_buckets import local, zone_of
-from millstream._search.request import statistic_names
+from millstream.shared.search.local_buckets import local, zone_of
+from millstream.shared.search.statistics import statistic_names
 from millstream.shared.units.formats import format_timestamp
 from millstream.shared.wording import counted
 from millstream_server.cli.commands.alerts.options import split

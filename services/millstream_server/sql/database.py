@@ -22,7 +22,7 @@ import pyarrow
 import pyarrow.parquet
 
 from millstream import SearchHit
-from millstream._search.arrow import as_batch, hits_schema
+from millstream.shared.tooling.hits import as_batch, hits_schema
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.sql.catalog import Selection
 from millstream_server.sql.columns import BYTES_COLUMN, TABLE, ValueTally, quoted

@@ -12,8 +12,7 @@ from typing import Any, Self
 
 import structlog
 
-from millstream import UnavailableError
-from millstream._errors.status import from_code
+from millstream import UnavailableError, UnknownTopicError
 from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
@@ -202,7 +201,7 @@ class Cluster:
         try:
             state = topic_by_name(self._nodes[min(self._nodes)].current_image(), topic)
         except ServiceError as error:
-            raise from_code(error.reason.name, error.message) from None
+            raise UnknownTopicError(error.message) from None
         return state.partitions[partition].leader_id
 
     def kill(self, node_id: int) -> None:

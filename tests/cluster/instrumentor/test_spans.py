@@ -24,9 +24,9 @@ from millstream import (
     RejectJob,
     UnknownPartitionError,
 )
-from millstream._client.untraced import untraced
 from millstream.logging import MillstreamHandler
 from millstream.opentelemetry import MillstreamInstrumentor, processing
+from millstream.shared.untraced import untraced
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_server.cli.main import main
 from tests.cluster.instrumentor.traced import current_id, ids, parent_ids, traceparent

@@ -8,7 +8,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from millstream import Consumer, ConsumerRecord, Producer, QueueConsumer
-from millstream._client.untraced import untraced
+from millstream.shared.untraced import untraced
 from tests.waiting import LIMIT_S, wait_until
 
 

@@ -2,9 +2,9 @@
 
 from datetime import UTC, datetime
 
-from millstream._client.secrets import TOKEN_BYTES_MAX
 from millstream._search import deep_json
 from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
+from millstream.shared.secrets import TOKEN_BYTES_MAX
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
 from millstream_metadata import security_records as records
 from millstream_metadata.commands.nodes import NODES_MAX

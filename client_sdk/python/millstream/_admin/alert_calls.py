@@ -7,7 +7,6 @@ from dataclasses import fields
 from typing import Any
 
 from millstream._admin.alerts import messages, methods
-from millstream._admin.alerts.kinds import is_observing
 from millstream._admin.alerts.types import (
     AlertBacktest,
     AlertChange,
@@ -20,7 +19,6 @@ from millstream._admin.alerts.types import (
 from millstream._admin.catalog_calls import Feature, call_for, known_revisions
 from millstream._admin.operation import Operation
 from millstream._admin.quorum import WITHOUT_DURATION, check_positions, describe_quorum
-from millstream._client.methods import Method
 from millstream._client.moments import Time, time_text
 from millstream._errors import (
     InvalidRequestError,
@@ -28,6 +26,8 @@ from millstream._errors import (
     UnsupportedError,
 )
 from millstream._search.newer_terms import has_derived_fields, has_duration
+from millstream.shared.alert_kinds import is_observing
+from millstream.shared.rpc_method import Method
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1 import saved_search_service_pb2 as saved
 

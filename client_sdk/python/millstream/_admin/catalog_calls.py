@@ -7,8 +7,8 @@ from google.protobuf.message import Message
 
 from millstream._admin.alerts.messages import build
 from millstream._admin.operation import Operation
-from millstream._client.methods import Method
 from millstream._errors import InvalidRequestError, QuerySyntaxError, UnsupportedError
+from millstream.shared.rpc_method import Method
 
 
 class Feature(NamedTuple):

@@ -8,8 +8,8 @@ from millstream._admin.alerts.messages import build
 from millstream._admin.catalog_calls import Feature, call_for, known_revisions
 from millstream._admin.dashboards.types import Dashboard, DashboardChange, DashboardPanel
 from millstream._admin.operation import Operation
-from millstream._client.methods import method_of
 from millstream._errors import InvalidRequestError
+from millstream.shared.rpc_method import method_of
 from millstream.v1 import dashboard_service_pb2 as pb
 
 _DASHBOARDS = Feature("dashboards", "0.4.0")

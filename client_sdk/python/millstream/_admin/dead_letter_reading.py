@@ -13,10 +13,10 @@ from millstream._admin.queues import describe_queue
 from millstream._admin.types import OffsetSpec
 from millstream._client.config import ClientConfig, common_settings
 from millstream._client.offsets import TopicPartition
-from millstream._client.untraced import untraced
 from millstream._consumer.async_consumer import AsyncConsumer
 from millstream._errors import DeadLetterError, InvalidRequestError
 from millstream._fetch.records import ConsumerRecord
+from millstream.shared.untraced import untraced
 
 _POLL_MS = 250
 _PORTION_RECORDS_MAX = 500

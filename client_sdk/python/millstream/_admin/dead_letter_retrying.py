@@ -8,11 +8,11 @@ from millstream._admin.dead_letter_reading import DeadLetterReader
 from millstream._admin.dead_letter_selection import Portion
 from millstream._admin.queue_types import DeadLetter, QueueInfo
 from millstream._admin.queues import describe_queue, mark_dead_letters_retried
-from millstream._client.config import RECORD_BYTES_MAX
-from millstream._client.untraced import untraced
 from millstream._errors import DeadLetterError, MillstreamError
 from millstream._producer.async_producer import AsyncProducer
 from millstream.record import queue_headers
+from millstream.shared.limits import RECORD_BYTES_MAX
+from millstream.shared.untraced import untraced
 
 
 async def retry(

@@ -24,7 +24,7 @@ from millstream._admin.monitoring_types import (
 )
 from millstream._admin.operation import Operation
 from millstream._client import methods
-from millstream._group.status_names import status_name
+from millstream.shared.consumption_status import status_name
 from millstream.v1 import group_coordinator_service_pb2 as group_pb
 from millstream.v1 import monitoring_service_pb2 as pb
 

@@ -8,9 +8,9 @@ from google.protobuf.message import Message
 
 from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import NodeInfo
-from millstream._client.methods import Method
 from millstream._client.request_session import RequestSession
 from millstream._errors import MillstreamError, TimedOutError, UnavailableError
+from millstream.shared.rpc_method import Method
 from millstream.v1 import metadata_service_pb2 as metadata
 
 

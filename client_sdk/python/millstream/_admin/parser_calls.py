@@ -12,9 +12,9 @@ from millstream._admin.catalog_calls import (
 from millstream._admin.operation import Operation
 from millstream._admin.parsers import messages
 from millstream._admin.parsers.types import Parser, ParserInfo, ParserTrial, PolicyEffect
-from millstream._client.methods import method_of
 from millstream._client.moments import Time, time_text
 from millstream._errors import UnknownResourceError
+from millstream.shared.rpc_method import method_of
 from millstream.v1 import parser_service_pb2 as pb
 
 _FEATURE = Feature("parsers", "0.4.0")

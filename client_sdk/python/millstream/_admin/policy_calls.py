@@ -13,10 +13,10 @@ from millstream._admin.operation import Operation
 from millstream._admin.policies import messages
 from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
 from millstream._admin.quorum import WITHOUT_DURATION, describe_quorum
-from millstream._client.methods import method_of
 from millstream._client.moments import Time, time_text
 from millstream._errors import PermissionDeniedError, UnknownResourceError, UnsupportedError
 from millstream._search.newer_terms import has_duration
+from millstream.shared.rpc_method import method_of
 from millstream.v1 import policy_service_pb2 as pb
 
 _FEATURE = Feature("policies", "0.4.0")

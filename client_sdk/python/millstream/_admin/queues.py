@@ -20,10 +20,10 @@ from millstream._admin.queue_types import (
 )
 from millstream._admin.types import OffsetSpec
 from millstream._client import methods
-from millstream._client.methods import Method
 from millstream._client.moments import Time
 from millstream._client.offsets import TopicPartition
 from millstream._errors.status import from_reason
+from millstream.shared.rpc_method import Method
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import queue_service_pb2 as pb
 

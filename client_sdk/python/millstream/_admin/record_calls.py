@@ -14,8 +14,8 @@ from millstream._admin.record_types import (
     TopicReader,
     TopicReaders,
 )
-from millstream._client.methods import method_of
 from millstream._fetch.records import ConsumerRecord, Headers
+from millstream.shared.rpc_method import method_of
 from millstream.v1 import record_service_pb2 as pb
 from millstream.v1.record_pb2 import Header
 

@@ -22,8 +22,8 @@ from millstream._admin.security_types import (
 )
 from millstream._client import methods
 from millstream._client.config_values import in_unit
-from millstream._client.secrets import is_utf8
 from millstream._errors import InvalidConfigError, InvalidRequestError, UnsupportedError
+from millstream.shared.secrets import is_utf8
 from millstream.shared.units import unit_of
 from millstream.v1 import security_service_pb2 as pb
 

@@ -23,7 +23,7 @@ from millstream._client.config import ClientConfig
 from millstream._client.connection import FAILING_MS_MAX, AddressBook, channel_options
 from millstream._client.credentials import Credentials
 from millstream._client.fork import fork_error, watch_forks
-from millstream._client.methods import DESCRIBE_TOPICS, Method
+from millstream._client.methods import DESCRIBE_TOPICS
 from millstream._client.reachability import Reachability
 from millstream._client.retry import Attempts, Backoff, Random, is_denial
 from millstream._client.streaming import with_callbacks
@@ -41,6 +41,7 @@ from millstream._errors import (
     UnknownTopicError,
 )
 from millstream._errors.request import CredentialsPendingError
+from millstream.shared.rpc_method import Method
 from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
 

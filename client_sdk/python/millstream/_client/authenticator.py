@@ -17,9 +17,9 @@ from millstream._client.clock import Clock
 from millstream._client.config import ClientConfig
 from millstream._client.credential_sources import Credential, CredentialSource, TokenFile
 from millstream._client.retry import Backoff, Random
-from millstream._client.secrets import plaintext_problem
 from millstream._client.token_callback import TokenCallback
 from millstream._errors.status import CREDENTIALS_PENDING_KEY
+from millstream.shared.secrets import plaintext_problem
 from millstream.transport.client_call import ClientCall
 from millstream.transport.header_fields import Fields
 

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Self
 
-from millstream._client.bootstrap import parse_bootstrap
 from millstream._client.config_values import (
     callable_key,
     convert,
@@ -19,19 +18,18 @@ from millstream._client.config_values import (
     key,
     unsupported_reason,
 )
-from millstream._client.secrets import (
+from millstream._errors import InvalidConfigError
+from millstream._loggers import get_logger
+from millstream.shared.bootstrap import parse_bootstrap
+from millstream.shared.secrets import (
     TOKEN_RULE,
     is_token,
     is_utf8,
     masked,
     plaintext_problem,
 )
-from millstream._errors import InvalidConfigError
-from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
-#: The largest max.message.bytes that a topic can have.
-RECORD_BYTES_MAX = 15 * 1024 * 1024
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

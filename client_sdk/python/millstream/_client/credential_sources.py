@@ -5,9 +5,9 @@ import stat
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from millstream._client.secrets import TOKEN_BYTES_MAX, TOKEN_RULE, is_token, masked
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
+from millstream.shared.secrets import TOKEN_BYTES_MAX, TOKEN_RULE, is_token, masked
 from millstream.shared.text.secret_files import secret_in
 
 _log = get_logger("millstream.reach")

@@ -9,7 +9,6 @@ from functools import partial
 
 from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
-from millstream._client.config import RECORD_BYTES_MAX
 from millstream._client.request_session import Call, RequestSession
 from millstream._errors import (
     InvalidConfigError,
@@ -24,6 +23,7 @@ from millstream.record.dead_letters import (
     declared_sources,
     default_dead_letter_topic,
 )
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream.v1 import metadata_service_pb2 as pb
 
 _WEEK_MS = 7 * 86_400_000

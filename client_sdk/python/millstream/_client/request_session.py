@@ -9,8 +9,8 @@ from google.protobuf.message import Message
 
 from millstream._client import methods
 from millstream._client.cluster import ClusterChange
-from millstream._client.methods import Method
 from millstream._errors import UnknownSessionError
+from millstream.shared.rpc_method import Method
 from millstream.v1 import metadata_service_pb2 as metadata
 
 #: Sends a request to any broker.

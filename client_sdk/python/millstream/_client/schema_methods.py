@@ -1,6 +1,6 @@
 """The RPCs of the schema registry."""
 
-from millstream._client.methods import method_of
+from millstream.shared.rpc_method import method_of
 from millstream.v1 import schema_service_pb2 as pb
 
 REGISTER_SCHEMA = method_of(pb.RegisterSchemaRequest, pb.RegisterSchemaResponse, slow=True)

@@ -12,9 +12,9 @@ from typing import Any
 from millstream._client.clock import Clock
 from millstream._client.credential_sources import Credential, CredentialSource
 from millstream._client.retry import Backoff, Random
-from millstream._client.secrets import TOKEN_RULE, is_token
 from millstream._loggers import get_logger
 from millstream._threads import BackgroundThread
+from millstream.shared.secrets import TOKEN_RULE, is_token
 
 _log = get_logger("millstream.reach")
 # A token is renewed after this part of its lifetime, as with Kafka's

@@ -4,12 +4,13 @@ import asyncio
 from collections import defaultdict
 
 from millstream._client.async_client import AsyncClient, OpenChannel
-from millstream._client.config import RECORD_BYTES_MAX, common_settings
+from millstream._client.config import common_settings
 from millstream._client.dead_letter_topics import is_prepared, prepare_dead_letter_topic
-from millstream._client.untraced import untraced
 from millstream._consumer.processor import DeadLetter
 from millstream._producer.async_producer import AsyncProducer
 from millstream._producer.ignored_failures import ignore_failures
+from millstream.shared.limits import RECORD_BYTES_MAX
+from millstream.shared.untraced import untraced
 
 # The part of a gRPC message that a producer reserves for the request around a record.
 _REQUEST_OVERHEAD_BYTES = 64 * 1024

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from millstream._client.methods import Method
 from millstream._errors import MillstreamError
+from millstream.shared.rpc_method import Method
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
 # Called with (response, error, monotonic milliseconds). Exactly one of the first two is None.

@@ -23,7 +23,6 @@ from millstream._client.offsets import TopicPartition
 from millstream._client.options import ConsumerOptions
 from millstream._client.retry import Random
 from millstream._client.unsupported_names import UnsupportedConsumerNames
-from millstream._client.untraced import untraced
 from millstream._client.value_types import V
 from millstream._consumer.arguments import milliseconds
 from millstream._consumer.async_consumer import YIELD_INTERVAL_S, AsyncConsumer
@@ -36,6 +35,7 @@ from millstream._fetch.partition import OffsetAndEpoch, RecordChunk
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 from millstream._handlers.checks import RECORD_HANDLERS
 from millstream._typed.topic import Topic
+from millstream.shared.untraced import untraced
 
 _AS_BYTES = Deserializers()
 

@@ -13,11 +13,11 @@ from millstream._errors import ClientClosedError
 from millstream._search.arrow import HitBatches
 from millstream._search.base import SearchBase
 from millstream._search.count_plan import plan_count
-from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.request import add_statistics, counts_request, hits_request
 from millstream._search.results import SearchCounts, SearchHit, SearchPage, SearchProgress
 from millstream._search.state import SearchState
 from millstream._search.stream import new_stream
+from millstream.shared.search.extractions import Extractions, extracting_query
 
 
 class AsyncSearch(SearchBase):

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from millstream._client.moments import Time, epoch_ms, time_text
 from millstream._errors import InvalidRequestError, RequestTooLargeError
-from millstream._search.local_buckets import LocalTimeBuckets, local, zone_of
 from millstream._search.results import SearchCount, SearchCounts, SearchProgress
 from millstream._search.state import SearchState
+from millstream.shared.search.local_buckets import LocalTimeBuckets, local, zone_of
 from millstream.v1 import search_service_pb2 as pb
 
 #: A group from the brokers, after the start of its time range, which lies within one local bucket.

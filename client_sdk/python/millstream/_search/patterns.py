@@ -6,10 +6,10 @@ from typing import Literal, Unpack
 
 from millstream._client.moments import Time
 from millstream._client.options import ClientOptions
-from millstream._search.extractions import Extractions, extracting_query
 from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import patterns_request
 from millstream._search.results import policies_from_proto
+from millstream.shared.search.extractions import Extractions, extracting_query
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
 

@@ -1,11 +1,11 @@
 """Converts the arguments of a search to its request. The broker checks their meaning."""
 
-import re
 from collections.abc import Iterable
 from datetime import timedelta
 
 from millstream._client.moments import Time, epoch_ms, time_text
 from millstream._errors import InvalidRequestError
+from millstream.shared.search.statistics import statistic_names
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
@@ -15,16 +15,6 @@ from millstream.v1.search_usage_pb2 import GetUsageRequest
 _MILLISECOND = timedelta(milliseconds=1)
 _INT64_MAX = (1 << 63) - 1
 _UINT32_MAX = (1 << 32) - 1
-# A comma separates statistics, except within quotes or parentheses.
-_STATISTIC = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\([^()"]*\)|[^,])+')
-
-
-def statistic_names(stats: str | Iterable[str], top_by: str) -> list[str]:
-    """Return the distinct statistics that a count needs. Raises InvalidRequestError."""
-    texts = _texts("stats", stats)
-    names = [name.strip() for text in texts for name in _STATISTIC.findall(text) or [text]]
-    names.append(_text("top_by", top_by).strip())
-    return [name for name in dict.fromkeys(names) if name != "count"]
 
 
 def add_statistics(
@@ -36,7 +26,7 @@ def add_statistics(
     allow_cut: bool,
 ) -> None:
     """Add statistics and a ranking to the request of a count. Raises InvalidRequestError."""
-    count.statistics.extend(statistic_names(stats, top_by))
+    count.statistics.extend(statistic_names(_texts("stats", stats), _text("top_by", top_by)))
     count.allow_cut = bool(allow_cut)
     if top_by != "count":
         count.top_by = top_by.strip()

@@ -236,30 +236,14 @@ def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
         converted.is_event = True
     if hit.fields:
         converted._parsed_fields = tuple(sorted(hit.fields.items()))
-    return attach_line(converted, hit.line) if hit.HasField("line") else converted
+    if hit.HasField("line"):
+        converted._line = hit.line.SerializeToString()
+    return converted
 
 
 def decoded_from_proto(data: "pb.DecodedData | DecodedExcerpt") -> DecodedData:
     """Convert a decoded key or value, or its beginning."""
     return DecodedData(None if data.problem else data.text, data.schema_id, data.problem)
-
-
-def attach_line(hit: SearchHit, line: pb.LogLine) -> SearchHit:
-    """Set the fields that ``core_fields`` returns, and return the hit."""
-    hit._line = line.SerializeToString()
-    return hit
-
-
-def standard_level(hit: SearchHit) -> str:
-    """Return the known level as which queries treat a hit. Empty if the broker reported none."""
-    return pb.LogLine.FromString(hit._line or b"").standard_level
-
-
-def exception_titles(hit: SearchHit) -> list[str]:
-    """Return ``Type: message`` for a hit's exception, and then for its root cause."""
-    line = pb.LogLine.FromString(hit._line or b"")
-    chain = (line.exception_type, line.exception_message), (line.cause_type, line.cause_message)
-    return [f"{name}: {message}" if message else name for name, message in chain if name]
 
 
 def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:

@@ -11,8 +11,6 @@ from celery import current_app
 from kombu.exceptions import ChannelError, OperationalError
 
 from millstream._client.clock import Real
-from millstream._client.config import RECORD_BYTES_MAX
-from millstream._client.untraced import untraced
 from millstream._errors import (
     MillstreamError,
     PermissionDeniedError,
@@ -36,6 +34,8 @@ from millstream.celery._settings import BrokerSettings
 from millstream.celery._topics import Topics
 from millstream.record.dead_letters import default_dead_letter_topic
 from millstream.record.reserved_headers import CELERY_HEADER
+from millstream.shared.limits import RECORD_BYTES_MAX
+from millstream.shared.untraced import untraced
 
 _log = get_logger("millstream.celery")
 _CLOSE_TIMEOUT_S = 1.0

@@ -18,12 +18,12 @@ from celery import bootsteps
 
 from millstream import Admin, Job, OffsetSpec, QueueConsumer, QueueInfo, TopicPartition
 from millstream._client.clock import Real
-from millstream._client.untraced import untraced
 from millstream._errors import UnknownGroupError
 from millstream._loggers import get_logger
 from millstream.celery._settings import BrokerSettings
 from millstream.celery._task_failures import header_of, report_failure
 from millstream.record import queue_headers
+from millstream.shared.untraced import untraced
 
 _log = get_logger("millstream.celery")
 # These times and the size are arbitrary.

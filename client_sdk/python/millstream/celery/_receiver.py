@@ -6,10 +6,10 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from millstream import Job, QueueConsumer
-from millstream._client.untraced import untraced
 from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
 from millstream.celery._settings import BrokerSettings
+from millstream.shared.untraced import untraced
 
 _log = get_logger("millstream.celery")
 # The most tasks that wait here for the main loop. It matters if the prefetch count is unlimited.

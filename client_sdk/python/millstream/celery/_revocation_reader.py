@@ -7,7 +7,6 @@ from collections.abc import Iterable
 
 from millstream import Consumer, MillstreamError, Producer, TopicPartition
 from millstream._client.clock import Real
-from millstream._client.untraced import untraced
 from millstream._errors import OffsetOutOfRangeError, PermissionDeniedError, TimedOutError
 from millstream._loggers import get_logger
 from millstream.celery._revocation_topic import ensure_revocation_topic, store_revocations
@@ -15,6 +14,7 @@ from millstream.celery._revocations import RevocationTable
 from millstream.celery._settings import BrokerSettings
 from millstream.celery._shared_topics import open_consumer
 from millstream.celery._topics import Topics
+from millstream.shared.untraced import untraced
 
 _log = get_logger("millstream.celery")
 _POLL_MS = 100

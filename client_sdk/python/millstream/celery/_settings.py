@@ -8,11 +8,12 @@ from typing import Any
 from kombu import Connection
 from kombu.utils.url import parse_url
 
-from millstream._client.config import RECORD_BYTES_MAX, ClientConfig, ProducerConfig, standard_name
+from millstream._client.config import ClientConfig, ProducerConfig, standard_name
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 from millstream.celery._names import DEFAULT_NAMESPACE, is_namespace
 from millstream.celery._priorities import DEFAULT_STEPS, check_steps
+from millstream.shared.limits import RECORD_BYTES_MAX
 
 _log = get_logger("millstream.celery")
 DEFAULT_PORT = 9092

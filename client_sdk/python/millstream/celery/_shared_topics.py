@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 
 from millstream._client.offsets import TopicPartition
-from millstream._client.untraced import untraced
 from millstream._consumer.sync_consumer import Consumer
 from millstream._fetch.records import ConsumerRecord
 from millstream.celery._backlog import size_of
 from millstream.celery._deadlines import Deadline
 from millstream.celery._settings import BrokerSettings
+from millstream.shared.untraced import untraced
 
 # A consumer holds up to three times this size. A larger record still arrives.
 _FETCH_BYTES = 4 * 1024 * 1024

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from millstream._client.config import ClientConfig
-from millstream._client.state_folder import STATE_VARIABLE, state_folder
+from millstream.shared.state_folder import STATE_VARIABLE, state_folder
 
 # The folder's name appears on stderr, so guessing a token from it must be slow.
 _HASH_ROUNDS = 10_000

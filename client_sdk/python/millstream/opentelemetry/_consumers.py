@@ -6,11 +6,11 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
-from millstream._client.untraced import untraced
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord, Headers
 from millstream.opentelemetry import _loops, _spans
 from millstream.opentelemetry._headers import producer_of
 from millstream.opentelemetry._spans import Function, Wrappers, is_traced
+from millstream.shared.untraced import untraced
 
 # OpenTelemetry's SDK keeps this many links of a span by default.
 _LINKS_MAX = 128

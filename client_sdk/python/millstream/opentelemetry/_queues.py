@@ -9,13 +9,13 @@ from typing import Any
 
 from opentelemetry import context, trace
 
-from millstream._client.untraced import is_untraced, untraced
 from millstream._handlers.checks import is_async
 from millstream._queue.job import Job, Outcome, RetryJob
 from millstream.opentelemetry import _spans
 from millstream.opentelemetry._processing import LoopContext, start_processing
 from millstream.opentelemetry._spans import Function, Wrappers, is_traced
 from millstream.record.queue_headers import NOT_BEFORE
+from millstream.shared.untraced import is_untraced, untraced
 from millstream.v1 import queue_service_pb2 as pb
 
 _OUTCOMES = {

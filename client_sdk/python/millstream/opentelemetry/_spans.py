@@ -13,7 +13,7 @@ from opentelemetry.context import Context
 from opentelemetry.instrumentation.utils import is_instrumentation_enabled
 from opentelemetry.trace import Link, Span, SpanContext, SpanKind, StatusCode, Tracer
 
-from millstream._client.untraced import is_untraced
+from millstream.shared.untraced import is_untraced
 
 Function = Callable[..., Any]
 #: For each module, the paths of functions in it, each with the function that creates its wrapper.

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from millstream._admin.alerts.kinds import is_observing
+from millstream.shared.alert_kinds import is_observing
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.catalog import StoredDestination
 from millstream_metadata.image import Image

@@ -8,8 +8,8 @@ import grpc
 from msgspec import json
 
 from millstream import MillstreamError
-from millstream._client.async_client import AsyncClient
-from millstream._client.methods import Method
+from millstream.shared.rpc_method import Method
+from millstream.shared.tooling.connection import Connection
 from millstream.v1 import backup_service_pb2 as pb
 from millstream.v1.backup_service_pb2_grpc import BackupServiceStub
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
@@ -27,9 +27,9 @@ LONG_CALL_MS = 3_600_000
 class BackupClient:
     """Implements ``CutSource``. Raises ServiceError, whose cause may be the SDK's error."""
 
-    def __init__(self, client: AsyncClient) -> None:
-        """The client should retry only a few times, because a round must find the new leaders."""
-        self._client = client
+    def __init__(self, connection: Connection) -> None:
+        """The connection should retry only a few times, because a round must find new leaders."""
+        self._connection = connection
 
     async def begin(
         self,
@@ -59,7 +59,7 @@ class BackupClient:
     async def export_schemas(self) -> bytes:
         """Return the encoded schema registry."""
         with _as_service_error():
-            stub = BackupServiceStub(self._client.channel(self._client.addresses.current()))
+            stub = BackupServiceStub(self._connection.channel(self._connection.any_address()))
             parts = stub.ExportSchemas(pb.ExportSchemasRequest(), timeout=LONG_CALL_MS / 1000)
             return b"".join([part.data async for part in parts])
 
@@ -75,15 +75,14 @@ class BackupClient:
         self, node_id: int, request: pb.DescribeCapturedLogRequest | pb.ReadCapturedLogRequest
     ) -> Any:
         """Send a request to the broker that has captured a log."""
-        cluster = self._client.cluster
-        if not cluster.is_alive(node_id):
+        if (address := self._connection.address_of(node_id)) is None:
             raise ServiceError(Reason.UNAVAILABLE, f"its leader, broker {node_id}, is down")
-        return await self._call(request, cluster.nodes[node_id].address, LONG_CALL_MS)
+        return await self._call(request, address, LONG_CALL_MS)
 
     async def erasures(self, last_number: int) -> list[ConfirmedErasure]:
         """Return the erasures up to a number."""
         with _as_service_error():
-            stub = ErasureServiceStub(self._client.channel(self._client.addresses.current()))
+            stub = ErasureServiceStub(self._connection.channel(self._connection.any_address()))
             erasures = await read_erasures(stub)
         if len(erasures) < last_number:
             raise ServiceError(Reason.UNAVAILABLE, f"a broker lacks erasure {last_number}")
@@ -96,7 +95,9 @@ class BackupClient:
         path = f"/millstream.v1.BackupService/{name}"
         method: Method[Any, Any] = Method(path, type(request), getattr(pb, f"{name}Response"))
         with _as_service_error():
-            return await self._client.call(method, request, address=address, timeout_ms=timeout_ms)
+            return await self._connection.call(
+                method, request, address=address, timeout_ms=timeout_ms
+            )
 
 
 @contextmanager

@@ -39,8 +39,7 @@ from millstream_server.cli.invocation.properties import (
 from millstream_server.runtime.text.control_characters import visible_lines
 
 if TYPE_CHECKING:
-    from millstream import Admin, Consumer, ConsumerConfig, MillstreamError, Producer
-    from millstream._client.config import ClientConfig
+    from millstream import Admin, AdminConfig, Consumer, ConsumerConfig, MillstreamError, Producer
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 DEFAULT_TIMEOUT_S = 15.0
@@ -104,8 +103,8 @@ class Invocation:
     def producer(self, extra: Mapping[str, Any]) -> "Producer":
         """Create a producer. The settings of -X and --config override ``extra``."""
         from millstream import Producer
-        from millstream._client.untraced import untraced
-        from millstream._producer.ignored_failures import ignore_failures
+        from millstream.shared.tooling.producers import ignore_failures
+        from millstream.shared.untraced import untraced
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
         limits = {"default.api.timeout.ms": whole_ms, "max.block.ms": whole_ms}
@@ -116,7 +115,7 @@ class Invocation:
     def consumer(self, extra: Mapping[str, Any]) -> "Consumer":
         """Create a consumer. The settings of -X and --config override ``extra``."""
         from millstream import Consumer
-        from millstream._client.untraced import untraced
+        from millstream.shared.untraced import untraced
 
         return untraced(Consumer.from_config({**self._request_limits(), **extra, **self.settings}))
 
@@ -126,11 +125,11 @@ class Invocation:
 
         return ConsumerConfig.resolve({**self._request_limits(), **extra, **self.settings})
 
-    def client_config(self) -> "ClientConfig":
+    def client_config(self) -> "AdminConfig":
         """Return the settings that every client has."""
-        from millstream._client.config import ClientConfig
+        from millstream import AdminConfig
 
-        return ClientConfig.resolve({**self._request_limits(), **self.settings})
+        return AdminConfig.resolve({**self._request_limits(), **self.settings})
 
     def client_options(self) -> dict[str, Any]:
         """Return ``client_config`` as keyword arguments for functions such as ``search``."""

@@ -24,7 +24,7 @@ def with_standard_names(properties: Mapping[str, str]) -> dict[str, str]:
     ``metadata_broker_list``. As in the SDK, the last spelling of a setting wins."""
     if not properties:  # A command without settings may not need the SDK at all.
         return {}
-    from millstream._client.config import standard_name
+    from millstream.shared.tooling.settings import standard_name
 
     return {standard_name(name): value for name, value in properties.items()}
 
@@ -47,7 +47,7 @@ def joined_servers(values: Iterable[str], variables: Mapping[str, str]) -> str:
 def _origins(value: str, variables: Mapping[str, str]) -> str:
     # Imported here, because a command without a URL may not need the SDK at all.
     from millstream import InvalidConfigError
-    from millstream._client.bootstrap import parse_bootstrap
+    from millstream.shared.bootstrap import parse_bootstrap
 
     try:
         return str(parse_bootstrap(value))
@@ -69,7 +69,7 @@ def parse_assignments(items: Iterable[str], flag: str) -> dict[str, str]:
         key, equals, value = item.partition("=")
         if not equals or not key.strip():
             # Imported here, because a successful command may not need the SDK at all.
-            from millstream._client.secrets import masked
+            from millstream.shared.secrets import masked
 
             raise UsageError(f"{flag} {masked(item)}: write it as {flag} key=value")
         out[key.strip()] = value.strip()
@@ -81,7 +81,7 @@ def read_properties_file(path: str, named_by: str = "") -> dict[str, str]:
     otherwise. Raises UsageError if it cannot be read. The error mentions ``named_by``, which is the
     option or the variable that holds the path."""
     # Imported here, because a command without settings may not need the SDK at all.
-    from millstream._client.config import standard_name
+    from millstream.shared.tooling.settings import standard_name
     from millstream_server.runtime.text.settings_files import parse_settings
 
     shown = f"{named_by} {path}" if named_by else path

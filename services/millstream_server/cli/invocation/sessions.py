@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from millstream._client.state_folder import state_folder
+from millstream.shared.state_folder import state_folder
 from millstream_server.cli.invocation.properties import BOOTSTRAP
 
 _TOKEN_FILE = "token.file"

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from millstream._group.status_names import status_name
+from millstream.shared.consumption_status import status_name
 from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.coordinator.lag.watch import LagWatch
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import cached_property, lru_cache
 from typing import Any, Literal
 
-from millstream._search.extractions import extraction_term
+from millstream.shared.search.extractions import extraction_term
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 
 EXTRACTIONS_MAX = 4

@@ -9,8 +9,8 @@ from itertools import chain
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from millstream._client.state_folder import state_folder
 from millstream.record.reserved_headers import SPLIT_HEADER
+from millstream.shared.state_folder import state_folder
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.entries.encodings import encoding_named
 from millstream_server.logs.formats.time_zones import zone_named

@@ -18,7 +18,7 @@ from millstream import (
     UnknownTopicError,
     UnsupportedError,
 )
-from millstream._client.config import RECORD_BYTES_MAX
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.entries.containers import Headers, headers_bytes

@@ -8,8 +8,7 @@ from dataclasses import fields
 from itertools import repeat
 from time import monotonic, sleep
 
-from millstream import ProducerConfig
-from millstream._client.retry import is_denial
+from millstream import PermissionDeniedError, ProducerConfig
 from millstream.logging import JsonFormatter
 from millstream.logging.destination import Destination
 from millstream.logging.line import Headers, lines_of
@@ -166,9 +165,10 @@ class SpoolSender:
             stalled_s = self._stalled_s()
             error = shipper.error
             is_stopped = signals.number and error and stalled_s >= _STOP_S
+            is_denied = isinstance(error, PermissionDeniedError) and not error.retriable
             if shipper.in_memory and not signals.number:
                 self._wait_for_space()
-            elif stalled_s >= self._invocation.timeout_s or is_stopped or is_denial(error):
+            elif stalled_s >= self._invocation.timeout_s or is_stopped or is_denied:
                 return
 
     def _wait_for_space(self) -> bool:

@@ -5,6 +5,7 @@ from enum import Enum, auto
 from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream._errors import MillstreamError
+from millstream.shared.tooling.connection import Connection
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.backup_objects.loader import BackupLoader
 from millstream_server.archive.store.errors import StoreError
@@ -60,7 +61,7 @@ class SeparateRun:
         )
         try:
             await connections.start()
-            self.ending = await self._back_up(BackupClient(connections))
+            self.ending = await self._back_up(BackupClient(Connection(connections)))
         except DivergedBackupError:
             self.ending = Ending.REJECTED
         except MillstreamError, ServiceError, StoreError:

@@ -1,7 +1,7 @@
 """The RPCs of alerts and saved searches. They are declared apart from the other RPCs, so that
 producers and consumers do not load their messages."""
 
-from millstream._client.methods import method_of
+from millstream.shared.rpc_method import method_of
 from millstream.v1 import alert_service_pb2 as alert
 from millstream.v1 import saved_search_service_pb2 as saved
 

@@ -5,7 +5,7 @@ from dataclasses import KW_ONLY, InitVar, dataclass, field
 from decimal import Decimal
 
 from millstream._client.moments import Time, time_text
-from millstream._search.extractions import Extractions, extracting_query
+from millstream.shared.search.extractions import Extractions, extracting_query
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,8 @@ from random import Random
 
 import structlog
 
-from millstream import MillstreamError
-from millstream._client.async_client import AsyncClient
-from millstream._client.config import ClientConfig
+from millstream import AdminConfig, MillstreamError
+from millstream.shared.tooling.connection import Connection
 from millstream.v1 import backup_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.backup_objects.lineage import stale_partitions, summarize
@@ -113,13 +112,13 @@ def known_defects(invocation: Invocation) -> list[str]:
 
 
 async def _back_up(
-    invocation: Invocation, config: ClientConfig, url: str, *, repair: bool, force: bool
+    invocation: Invocation, config: AdminConfig, url: str, *, repair: bool, force: bool
 ) -> BackupResult:
     output = invocation.output
-    connections = AsyncClient(config)
-    await connections.start()
+    connection = Connection.to(config)
+    await connection.start()
     try:
-        client = BackupClient(connections)
+        client = BackupClient(connection)
         begun = await client.begin(url, validate_only=True)
         if invocation.dry_run:
             await _preview(output, client, begun, url, force=force)
@@ -148,7 +147,7 @@ async def _back_up(
             corrupt = await _problems(output, store, begun.root) if repair else []
             return await _copy(output, client, begun, store, corrupt, force=force)
     finally:
-        await connections.close()
+        await connection.close()
 
 
 async def update_continuous(

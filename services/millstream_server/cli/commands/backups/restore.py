@@ -176,21 +176,11 @@ def _document(value: Any) -> Any:
 
 
 def _call(invocation: Invocation, name: str, **fields: Any) -> Any:
-    import asyncio
-
-    from millstream._client.async_client import AsyncClient
-    from millstream._client.methods import Method
+    from millstream.shared.rpc_method import Method
+    from millstream.shared.tooling.connection import connected
     from millstream.v1 import restore_service_pb2 as pb
 
     request, response = getattr(pb, f"{name}Request"), getattr(pb, f"{name}Response")
     method = Method(f"/millstream.v1.RestoreService/{name}", request, response)
-
-    async def call() -> Any:
-        client = AsyncClient(invocation.client_config())
-        try:
-            await client.start()
-            return await client.call(method, request(**fields))
-        finally:
-            await client.close()
-
-    return asyncio.run(call())
+    with connected(invocation.client_config()) as cluster:
+        return cluster.call(method, request(**fields))

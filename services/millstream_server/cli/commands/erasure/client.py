@@ -7,9 +7,8 @@ from contextlib import contextmanager
 import grpc
 
 from millstream import TimedOutError
-from millstream._client.async_client import AsyncClient
-from millstream._client.loop_thread import LoopThread
-from millstream._client.methods import Method
+from millstream.shared.rpc_method import Method
+from millstream.shared.tooling.connection import BlockingConnection, connected
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1 import erasure_service_pb2_grpc as pb_grpc
 from millstream_server.cli.invocation.invocation import Invocation
@@ -24,22 +23,21 @@ _SILENCE_S = 30.0
 class ErasureClient:
     """The methods raise MillstreamError."""
 
-    def __init__(self, invocation: Invocation, client: AsyncClient, thread: LoopThread) -> None:
+    def __init__(self, invocation: Invocation, cluster: BlockingConnection) -> None:
         self._output = invocation.output
-        self._client = client
-        self._thread = thread
+        self._cluster = cluster
         # Only the broker that has created a plan knows it.
         self._address = ""
 
     def plan(self, request: pb.PlanErasureRequest) -> pb.ErasurePlan:
         """Find the matching records, and show the progress of the scan."""
         with self._output.progress("scanning", 100, "%") as bar:
-            return self._thread.run(self._plan(request, bar))
+            return self._cluster.run(self._plan(request, bar))
 
     async def _plan(self, request: pb.PlanErasureRequest, bar: ProgressBar) -> pb.ErasurePlan:
-        client = self._client
-        self._address = address = client.addresses.current()
-        call = pb_grpc.ErasureServiceStub(client.channel(address)).PlanErasure(request)
+        connection = self._cluster.connection
+        self._address = address = connection.any_address()
+        call = pb_grpc.ErasureServiceStub(connection.channel(address)).PlanErasure(request)
         responses = aiter(call)
         try:
             while True:
@@ -49,7 +47,7 @@ class ErasureClient:
                     return response.plan
                 bar.set(100 * response.partitions_done // max(1, response.partitions_total))
         except grpc.RpcError as error:
-            raise client.reachability.error(address, error) from None
+            raise connection.error_of(address, error) from None
         except TimeoutError:
             message = f"{address} stopped responding, and nothing was erased"
             raise TimedOutError(message, indeterminate=False) from None
@@ -62,19 +60,15 @@ class ErasureClient:
             anywhere=anywhere,
             ignore_schema_versions=ignore_schema_versions,
         )
-        return self._thread.run(self._client.call(_ERASE, request, address=self._address)).number
+        return self._cluster.call(_ERASE, request, address=self._address).number
 
     def list_erasures(self) -> pb.ListErasuresResponse:
         """Return the progress of all erasures."""
-        return self._thread.run(self._client.call(_LIST, pb.ListErasuresRequest()))
+        return self._cluster.call(_LIST, pb.ListErasuresRequest())
 
 
 @contextmanager
 def connect(invocation: Invocation) -> Iterator[ErasureClient]:
     """Provide a connected client."""
-    client, thread = AsyncClient(invocation.client_config()), LoopThread()
-    thread.begin(client.start())
-    try:
-        yield ErasureClient(invocation, client, thread)
-    finally:
-        thread.end(client.close())
+    with connected(invocation.client_config()) as cluster:
+        yield ErasureClient(invocation, cluster)

@@ -20,7 +20,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.runtime.network.addresses import is_loopback, is_protected_url, split_address
 
 if TYPE_CHECKING:
-    from millstream._client.config import ClientConfig
+    from millstream import AdminConfig
     from millstream.v1.login_service_pb2 import BeginLoginResponse
 
 
@@ -120,7 +120,7 @@ def _end_session(invocation: Invocation, path: Path) -> None:
     sessions.delete(path)
 
 
-def _config_with(invocation: Invocation, token_file: str) -> "ClientConfig":
+def _config_with(invocation: Invocation, token_file: str) -> "AdminConfig":
     """Return the settings of the connection, with these credentials in place of the user's."""
     ignored = ("token", "token.file", "username", "password")
     kept = {name: value for name, value in invocation.properties.items() if name not in ignored}
@@ -146,7 +146,7 @@ def _has_browser() -> bool:
     return sys.platform != "linux" or bool({"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys())
 
 
-def _begin(config: "ClientConfig", state: str, switch_account: bool) -> "BeginLoginResponse":
+def _begin(config: "AdminConfig", state: str, switch_account: bool) -> "BeginLoginResponse":
     from millstream.v1.login_service_pb2 import BeginLoginRequest
     from millstream_server.cli.admin import login_calls
 
@@ -164,7 +164,7 @@ def _redirect_advice(begun: "BeginLoginResponse") -> str:
 
 
 def _code_from_browser(
-    invocation: Invocation, config: "ClientConfig", switch_account: bool
+    invocation: Invocation, config: "AdminConfig", switch_account: bool
 ) -> tuple["BeginLoginResponse", str]:
     from millstream_server.cli.commands.login.callback import CallbackServer, code_in
 
@@ -181,7 +181,7 @@ def _code_from_browser(
 
 
 def _pasted_code(
-    invocation: Invocation, config: "ClientConfig", switch_account: bool
+    invocation: Invocation, config: "AdminConfig", switch_account: bool
 ) -> tuple["BeginLoginResponse", str]:
     from millstream_server.cli.commands.login.callback import code_in, new_state
 

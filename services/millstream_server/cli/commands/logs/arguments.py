@@ -97,7 +97,7 @@ def query_of(
 ) -> str:
     """Join the extractions and the words of the query. Raises UsageError if the shell has taken a
     comparison such as ``level>=error`` for a redirection, which would silently change the query."""
-    from millstream._search.extractions import extracting_query
+    from millstream.shared.search.extractions import extracting_query
 
     with suppress(ImportError, OSError):  # the module does not load on Windows
         from millstream_server.runtime.system.platform import path_of

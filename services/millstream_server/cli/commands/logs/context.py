@@ -13,7 +13,8 @@ from millstream import (
     TimedOutError,
     TopicPartition,
 )
-from millstream._search.results import attach_line
+from millstream.shared.tooling.consumers import raise_storage_errors
+from millstream.shared.tooling.hits import attach_line
 from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.logs.hit_writers import Group
 from millstream_server.cli.commands.logs.session import SearchSession
@@ -68,7 +69,7 @@ def groups_around(
         RecordDecoder(session.invocation.admin, session.screen.warn) as decoder,
     ):
         # An outage of the archive must not hold back the hits.
-        consumer._client._core.fetcher.retries_storage_errors = False
+        raise_storage_errors(consumer)
         reader = _ContextReader(session, consumer, decoder)
         for first in range(0, len(windows), _GROUPS_PER_WRITE):
             some = windows[first : first + _GROUPS_PER_WRITE]

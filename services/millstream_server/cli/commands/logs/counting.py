@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from millstream import RequestTooLargeError, SearchCounts
-from millstream._search.local_buckets import LocalTimeBuckets
+from millstream.shared.search.local_buckets import LocalTimeBuckets
 from millstream_server.cli.commands.logs.hints import counting_hints
 from millstream_server.cli.commands.logs.rendering.counts import (
     chart_by_value,

@@ -6,10 +6,10 @@ import io
 import json
 import re
 from collections.abc import Iterable, Sequence
-from datetime import timedelta
+from datetime import UTC
 
 from millstream import SearchHit
-from millstream._search.core_fields import EPOCH
+from millstream.shared.search.local_buckets import local
 from millstream_server.cli.commands.logs.screen import Screen
 from millstream_server.cli.records.decoded_output import readable
 from millstream_server.cli.records.record_format import content_object
@@ -95,10 +95,8 @@ def _base64_unless(cell: str, data: bytes | None) -> str:
 
 
 def _time(time_ms: int) -> str:
-    try:
-        return (EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="milliseconds")
-    except OverflowError:
-        return str(time_ms)
+    moment = local(time_ms, UTC)
+    return moment.isoformat(timespec="milliseconds") if moment else str(time_ms)
 
 
 def safe_cell(text: str) -> str:

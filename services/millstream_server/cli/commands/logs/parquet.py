@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from millstream import SearchHit
-from millstream._search.arrow import as_batch, hits_schema
+from millstream.shared.tooling.hits import as_batch, hits_schema
 from millstream_server.cli.commands.logs.screen import Screen
 from millstream_server.cli.invocation.failures import UsageError
 

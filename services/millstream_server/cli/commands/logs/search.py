@@ -181,7 +181,7 @@ def search(
     whole_query = query_of(query, extract, extract_regex)
     with open_search(invocation, screen, topics, whole_query) as session:
         if counts:
-            from millstream._search.request import statistic_names
+            from millstream.shared.search.statistics import statistic_names
             from millstream_server.cli.commands.logs.counting import CountOptions, print_counts
 
             grouping = CountOptions(

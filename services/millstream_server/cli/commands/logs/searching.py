@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from millstream import SearchHit
-from millstream._search.lost_bytes import LostBytes
+from millstream.shared.tooling.hits import LostBytes
 from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.hit_writers import HitWriter, JsonWriter, line_writer
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import count, islice
 
 from millstream import MillstreamError, Policy, UsageGroup
-from millstream._search.local_buckets import DAY_MS
+from millstream.shared.search.local_buckets import DAY_MS
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.runtime.text.log_topics import LogTopics

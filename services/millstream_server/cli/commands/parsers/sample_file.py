@@ -5,7 +5,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from millstream import Parser
-from millstream._admin.parsers.messages import parser_message
+from millstream.shared.tooling.messages import parser_message
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.encodings import UTF_8, encoding_of, is_binary

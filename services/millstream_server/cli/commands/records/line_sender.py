@@ -21,6 +21,7 @@ from millstream import (
     UnknownPartitionError,
     UnknownTopicError,
 )
+from millstream.shared.tooling.producers import buffer_bytes
 from millstream_server.cli.commands.records.graceful_stop import GracefulStop
 from millstream_server.cli.commands.records.input_source import InputSource
 from millstream_server.cli.invocation.failures import (
@@ -85,7 +86,7 @@ class LineSender:
         self._stop = stop
         config = {**config, **(_PIPE_SETTINGS if source.size is None else {})}
         self.producer = self._connect(config)
-        self._pending_max = self.producer._config.buffer_memory // _RECEIPT_BYTES
+        self._pending_max = buffer_bytes(self.producer) // _RECEIPT_BYTES
         # If the user has set delivery.timeout.ms, only that timeout applies.
         given = "delivery.timeout.ms" in invocation.properties
         self._wait_s_max = None if given else invocation.timeout_s

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 
 import typer
 
-from millstream._client.config import RECORD_BYTES_MAX
 from millstream.record.queue_headers import NOT_BEFORE
 from millstream.record.schema_ids import VALUE_SCHEMA_HEADER
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream_server.cli.commands.records.graceful_stop import GracefulStop
 from millstream_server.cli.commands.records.input_advice import with_advice
 from millstream_server.cli.commands.records.input_source import InputSource, TextInput

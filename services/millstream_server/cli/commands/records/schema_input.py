@@ -10,10 +10,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from millstream import MillstreamError, UnknownResourceError
-from millstream._client.schema_methods import LIST_SUBJECTS
-from millstream._client.topic_lookup import TopicLookup
-from millstream.v1.schema_service_pb2 import ListSubjectsRequest
+from millstream import UnknownResourceError
+from millstream.shared.tooling.producers import if_subject_exists, topic_configs
 from millstream_server.cli.commands.records.record_input import LineReader
 from millstream_server.cli.invocation.failures import CommandError, UsageError, exit_code_of
 from millstream_server.cli.invocation.invocation import Invocation
@@ -93,38 +91,17 @@ def is_schema_required(producer: "Producer", topic: str) -> bool:
     Every run asks this, so it makes no call of its own. It waits only for the metadata that the
     first send needs too. After an error, the broker still checks the records.
     """
-    client = producer._dispatcher._client
-
-    async def look_up() -> bool:
-        lookup = TopicLookup(client.cluster, topic)
-        with suppress(MillstreamError):
-            client.use_topic(topic)
-            await client.wait_until(lookup.known_or_missing, _METADATA_TIMEOUT_MS)
-        info = lookup.known()
-        return info is not None and info.configs.get(_REQUIRED_SETTING) == "true"
-
-    return producer._thread.run(look_up())
+    return topic_configs(producer, topic, _METADATA_TIMEOUT_MS).get(_REQUIRED_SETTING) == "true"
 
 
 @contextmanager
 def hinting_at_schema(output: Output, producer: "Producer", topic: str) -> Iterator[None]:
     """While lines are sent unchanged, print a hint if the topic turns out to have a schema.
 
-    The command never waits for the lookup. A listing by prefix leaves out the subjects that the
-    user may not see, so it causes no denial.
+    The command never waits for the lookup.
     """
-    subject = f"{topic}-value"
-
-    async def look_up() -> None:
-        with suppress(MillstreamError):  # A failed lookup only costs the hint.
-            request = ListSubjectsRequest(prefix=subject)
-            listed = await producer._dispatcher._client.call(LIST_SUBJECTS, request)
-            if any(each.name == subject for each in listed.subjects):
-                output.note(
-                    f"{topic} has a schema, but the lines are sent unchanged; --schema encodes them"
-                )
-
-    lookup = producer._thread.submit(look_up())
+    hint = f"{topic} has a schema, but the lines are sent unchanged; --schema encodes them"
+    lookup = if_subject_exists(producer, f"{topic}-value", lambda: output.note(hint))
     try:
         yield
     finally:

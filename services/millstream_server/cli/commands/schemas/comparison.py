@@ -122,7 +122,7 @@ def _typed_sides(output: Output, admin: "Admin", target: str, number: str) -> tu
 def _as_stored(output: Output, side: _Side, stored: "Schema", source: SchemaSource) -> _Side:
     """Return a file or a class as the registry would store it. Neither states references or
     metadata, so it gets those of the stored schema."""
-    from millstream._admin.schemas.messages import TYPES
+    from millstream.shared.schema_choices import TYPES
     from millstream_server.schemas.languages import language_of
 
     label, text, schema_type = side.label, side.schema.text, side.schema.type

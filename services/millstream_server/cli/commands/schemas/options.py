@@ -9,7 +9,7 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_subject
 
 if TYPE_CHECKING:
-    from millstream._admin.schemas.messages import Choices
+    from millstream.shared.schema_choices import Choices
 
 SUBJECT_HELP = "A subject, or a topic: `orders` means `orders-value` unless it is itself a subject."
 SOURCE_HELP = f"{SUBJECT_HELP} `MODULE:NAME` is a typed topic of a Python program."
@@ -61,14 +61,14 @@ Normalize = Annotated[
 
 def level_of(text: str | None) -> str | None:
     """Return the standard name of a compatibility level. Raises UsageError."""
-    from millstream._admin.schemas.messages import LEVELS
+    from millstream.shared.schema_choices import LEVELS
 
     return _choice(LEVELS, text)
 
 
 def mode_of(text: str | None) -> str | None:
     """Return the standard name of a mode. Raises UsageError."""
-    from millstream._admin.schemas.messages import MODES
+    from millstream.shared.schema_choices import MODES
 
     return _choice(MODES, text)
 

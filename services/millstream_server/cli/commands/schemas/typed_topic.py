@@ -17,8 +17,9 @@ from millstream import (
     Topic,
     UnknownResourceError,
 )
-from millstream._admin.schemas.messages import TYPES, schema_message
+from millstream.shared.schema_choices import TYPES
 from millstream.shared.schema_definitions import Definition, import_subject
+from millstream.shared.tooling.messages import schema_message
 from millstream_server.cli.admin.schema_sources import load_source
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.suggestions import suggest_name

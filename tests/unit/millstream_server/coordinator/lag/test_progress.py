@@ -4,7 +4,7 @@ from itertools import groupby
 
 import pytest
 
-from millstream._group.status_names import status_name
+from millstream.shared.consumption_status import status_name
 from millstream_server.coordinator.lag.deletion import deletion_in_ms
 from millstream_server.coordinator.lag.progress import Observation, Progress, Timeouts
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import msgspec
 
 from millstream import SearchCount
-from millstream._search.local_buckets import DAY_MS, LocalTimeBuckets, local
+from millstream.shared.search.local_buckets import DAY_MS, LocalTimeBuckets, local
 from millstream_server.cli.commands.logs.rendering.levels import level_style
 from millstream_server.cli.commands.logs.rendering.local_time import MINUTE_MS, zone_name
 from millstream_server.cli.commands.logs.rendering.terminal_text import (

@@ -6,8 +6,8 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from millstream._search.local_buckets import local
-from millstream._search.results import exception_titles, standard_level
+from millstream.shared.search.local_buckets import local
+from millstream.shared.tooling.hits import exception_titles, standard_level
 from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.commands.logs.rendering.highlights import Highlights
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level

@@ -2,7 +2,7 @@
 
 from datetime import datetime
 
-from millstream._search.local_buckets import local
+from millstream.shared.search.local_buckets import local
 
 MINUTE_MS = 60_000
 

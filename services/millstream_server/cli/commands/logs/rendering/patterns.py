@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import asdict
 
 from millstream import LogPattern, PatternList, Problem
-from millstream._search.local_buckets import local
+from millstream.shared.search.local_buckets import local
 from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
 
-from millstream._search.local_buckets import LocalTimeBuckets, local
+from millstream.shared.search.local_buckets import LocalTimeBuckets, local
 from millstream_server.cli.commands.logs.rendering.counts import (
     Count,
     fitted,

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from millstream import Trace, TraceEvent, TraceLink, TraceRow
-from millstream._search.local_buckets import local
+from millstream.shared.search.local_buckets import local
 from millstream.shared.units.formats import format_duration
 from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level

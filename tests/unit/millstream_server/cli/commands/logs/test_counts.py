@@ -8,8 +8,8 @@ import pytest
 
 from millstream import SearchCount, SearchProgress
 from millstream._search.count_plan import plan_count
-from millstream._search.local_buckets import DAY_MS, HOUR_MS, LocalTimeBuckets
 from millstream._search.request import counts_request
+from millstream.shared.search.local_buckets import DAY_MS, HOUR_MS, LocalTimeBuckets
 from millstream_server.cli.commands.logs.rendering.counts import (
     Count,
     chart_by_value,

@@ -7,7 +7,7 @@ from pathlib import Path
 from random import Random
 
 from millstream import Admin, MillstreamError, Producer, Topic
-from millstream._client.untraced import untraced
+from millstream.shared.untraced import untraced
 from millstream_server.cli.commands.nodes.local.sample.orders import Order
 from millstream_server.cli.commands.nodes.local.sample.readers import SampleReaders
 from millstream_server.cli.commands.nodes.local.sample.topics import (

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from millstream import Consumer, QueueConsumer
-from millstream._client.untraced import untraced
+from millstream.shared.untraced import untraced
 from millstream_server.cli.commands.nodes.local.sample.topics import ORDER_TOPIC
 
 GROUP = "shop-accounting"

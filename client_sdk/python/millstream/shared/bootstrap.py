@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from millstream._client.secrets import masked
 from millstream._errors import InvalidConfigError
+from millstream.shared.secrets import masked
 
 _HOST = r"(?P<host>\[[0-9A-Fa-f:.%]+\]|[^\s:/?#@\[\]]+)"
 _PORT = r":(?P<port>[0-9]{1,5})"
