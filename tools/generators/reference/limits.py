@@ -2,7 +2,6 @@
 
 from datetime import UTC, datetime
 
-from millstream._search import deep_json
 from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
 from millstream.shared.secrets import TOKEN_BYTES_MAX
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
@@ -139,7 +138,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Regular expressions in a query | {parser._PATTERNS_MAX} of {parser._PATTERN_LENGTH_MAX:,} characters each, with {parser._UNICODE_CLASSES_MAX} Unicode classes in total |
 | Topics | {topic_scope.ENTRIES_MAX:,} names, of which {topic_scope._PATTERNS_MAX} may be patterns |
 | A hit | {hits._HIT_MIB_MAX} MiB |
-| Nesting of a JSON line | {deep_json.DEPTH_MAX:,} levels. A deeper line is searched as text. |
+| Nesting of a JSON line | About 50,000 levels with a stack of 8 MiB. A deeper line is searched as text. |
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
 | Statistics in a count | {request._STATISTICS_MAX} |
 | Top values of a count | {request._TOP_MAX:,} |

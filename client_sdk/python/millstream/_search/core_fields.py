@@ -7,7 +7,6 @@ from decimal import Decimal
 from types import NoneType
 from typing import Any, NamedTuple
 
-from millstream._search.deep_json import decode_json
 from millstream.v1 import search_service_pb2 as pb
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -51,7 +50,7 @@ def json_object(text: str, *, is_exact: bool = False) -> dict[str, Any] | None:
     float would round is a Decimal."""
     if text.lstrip()[:1] == "{":
         with suppress(ValueError, RecursionError):
-            document: dict[str, Any] = decode_json(_EXACT_JSON if is_exact else _JSON, text)
+            document: dict[str, Any] = (_EXACT_JSON if is_exact else _JSON).decode(text)
             return document
     return None
 

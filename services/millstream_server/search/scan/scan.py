@@ -11,7 +11,6 @@ within a block, which is then cached for the next scan.
 
 from collections.abc import Callable, Iterator
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -325,7 +324,7 @@ class _ChunkScan:
             self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
             self._response.message = (
                 f"the line at offset {offset} was searched as plain text, because it is nested "
-                f"more than {DEPTH_MAX:,} levels deep"
+                "too deeply"
             )
 
     def _tighten_bounds(self) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 
-from millstream._search.deep_json import decode_json
 from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.formats.json_flaws import without_flaws
 from millstream_server.logs.formats.text import without_colours
@@ -74,7 +73,7 @@ def parse_object(text: str) -> dict[str, Any] | None:
     has_escapes = "\\" in text and COLON_OR_ESCAPE.search(text)
     if not is_exact or has_escapes:
         try:
-            fields = decode_json(_EXACT, text)
+            fields = _EXACT.decode(text)
         except ValueError:
             return None
         if has_escapes:

@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.cells import Booleans
@@ -170,7 +169,7 @@ class QueryCount:
         if context.too_deep_offset is not None:
             self._warn(
                 f"Some lines of {as_code(self._topic)} were searched as plain text, because they "
-                f"are nested more than {DEPTH_MAX:,} levels deep."
+                "are nested too deeply."
             )
 
     def _find_hits(self, rows: SelectedRows, old_lines: OldLines) -> _Hits:

@@ -11,7 +11,6 @@ from collections.abc import Callable
 import numpy as np
 import pyarrow as pa
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns.cells import Booleans, MatchVerdict
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
@@ -35,6 +34,10 @@ from millstream_server.search.terms.operators import AllOf, AnyOf, Not
 from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.words import Words
 
+# A longer line may be nested too deeply, which a scan reports when it parses the line. Python's
+# parser follows about 50,000 levels on a stack of 8 MiB.
+_LINE_BYTES_MAX = 100_000
+
 
 def decide_lines(
     term: Term,
@@ -51,8 +54,7 @@ def decide_lines(
     """
     block = LineBlock(lines, topic, read_keys, stored or FieldTable(len(lines), {}))
     evaluation = _Evaluation(block.stored)
-    # A longer line may be nested too deeply, which a scan reports when it parses the line.
-    is_wanted = lines.raw.sizes <= DEPTH_MAX
+    is_wanted = lines.raw.sizes <= _LINE_BYTES_MAX
     verdict = evaluation.verdict(term, np.zeros(len(lines), bool))
     passes = [
         _Pass(block, _by_bytes, 1),

@@ -10,7 +10,6 @@ import numpy as np
 import pytest
 from msgspec.structs import astuple
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings
 from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.derived_fields.fields import field_for
@@ -178,7 +177,7 @@ def test_huge_and_deep_lines_are_left_to_searches():
     disk = Disk()
     odd = [
         b"GET /a " + b"x" * 300_000,
-        b'{"a":%b%b}' % (b"[" * (DEPTH_MAX + 9), b"]" * (DEPTH_MAX + 9)),
+        b'{"a":%b%b}' % (b"[" * 120_000, b"]" * 120_000),
     ]
     table, _ = stored(disk, disk.seal(plain_batches([*odd, *REQUESTS])))
     for name in STORED_FIELDS:

@@ -6,7 +6,6 @@ from random import Random
 
 import pytest
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CODEC_NUMBERS, CorruptBatchError, build_batch, parse_header
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -237,12 +236,12 @@ def scan_nested(depth, query):
 
 
 def test_a_deeply_nested_line_is_found_by_its_fields():
-    response = scan_nested(DEPTH_MAX - 1, "level=error x=inner")
+    response = scan_nested(2_000, "level=error x=inner")
     assert (len(response.hits), response.message) == (1, "")
 
 
 def test_a_line_that_is_nested_too_deeply_to_parse_is_reported():
-    response = scan_nested(DEPTH_MAX, "level=error")
+    response = scan_nested(200_000, "level=error")
     assert response.error == errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
     assert "offset 0 was searched as plain text" in response.message
 

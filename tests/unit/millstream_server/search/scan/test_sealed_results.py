@@ -7,7 +7,6 @@ from random import Random
 
 import pytest
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CODEC_NUMBERS, build_batch, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
@@ -254,7 +253,7 @@ def batches_of(*values):
 
 
 ERROR = b'{"level":"error","service":"shop"}'
-DEEP = b'{"x":%b1%b,"level":"error"}' % (b"[" * DEPTH_MAX, b"]" * DEPTH_MAX)
+DEEP = b'{"x":%b1%b,"level":"error"}' % (b"[" * 200_000, b"]" * 200_000)
 
 
 @pytest.mark.parametrize("counted", [None, {"fields": ["service"]}], ids=["hits", "counts"])

@@ -7,7 +7,6 @@ from random import Random
 import numpy as np
 import pytest
 
-from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.parser_service_pb2 import PARSER_SYNTAX_REGEX
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings
 from millstream_server.logs.columns.header_sets import HeaderSets
@@ -155,7 +154,7 @@ def test_a_huge_text_is_left_to_the_scan():
 
 
 def test_deep_lines_have_cells_unless_a_scan_must_report_them():
-    texts = ['{"n":1,"a":' + "[" * depth + "]" * depth + "}" for depth in (1, 5000, DEPTH_MAX + 9)]
+    texts = ['{"n":1,"a":' + "[" * depth + "]" * depth + "}" for depth in (1, 5000, 200_000)]
     assert cells_of("n", *texts, "{ text") == ["1", "1", IRREGULAR, None]
 
 
