@@ -1,17 +1,21 @@
 """The table of all commands, and the groups that load a command when it is first used.
 
 Building every command and importing its dependencies would take longer than most commands run.
+
+The help is Typer's plain one. Its rich form would make `--help` take 490 ms instead of 340 ms.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+import inspect
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib import import_module
+from itertools import chain
 from typing import Any
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from millstream_server.cli.help import format_help
 from millstream_server.cli.invocation.failures import EXIT_ERROR
 from millstream_server.cli.invocation.invocation import (
     DEFAULT_TIMEOUT_S,
@@ -28,7 +32,7 @@ class Command:
     # ``module:function``, relative to ``millstream_server``.
     function: str
     access: Access
-    # Other names that work, but that the help does not list.
+    # The names that users know from the shell, such as `ls`. The help does not list them.
     aliases: Sequence[str] = ()
     # The exit code for every error, instead of the usual ones.
     error_exit_code: int | None = None
@@ -40,24 +44,20 @@ class Command:
 
 @dataclass(frozen=True)
 class CommandGroup:
-    """A command that has subcommands."""
+    """A command that has subcommands. A group without any is unlisted, and only shows its help."""
 
     name: str
     help: str
     commands: Sequence["Command | CommandGroup"]
-    aliases: Sequence[str] = ()
     # The subcommand that runs if the arguments name none.
     default: str = ""
-    # False if no help lists the group or its subcommands.
-    is_listed: bool = True
 
 
 Entries = Sequence[Command | CommandGroup]
 
-_SEGMENT_COMMANDS: Entries = (
-    Command("dump", "cli.commands.nodes.log:dump", Access.LOCAL),
-    Command("verify", "cli.commands.nodes.log:verify", Access.LOCAL, ("check",)),
-)
+# Typer adds these options. The documented way is `millstream completion`.
+_COMPLETION_OPTIONS = ("install_completion", "show_completion")
+
 _EVERYDAY: Entries = (
     Command("up", "cli.commands.nodes.up:up", Access.LOCAL),
     Command("ship", "shipper.command:ship", Access.WRITE, keeps_separator=True),
@@ -90,18 +90,14 @@ _EVERYDAY: Entries = (
                         Access.READ,
                         ("ls",),
                     ),
-                    Command(
-                        "create", "cli.commands.alerts.destination:create", Access.WRITE, ("add",)
-                    ),
+                    Command("create", "cli.commands.alerts.destination:create", Access.WRITE),
                     Command("test", "cli.commands.alerts.destination:send_test", Access.WRITE),
                     Command(
                         "delete", "cli.commands.alerts.destination:delete", Access.CONFIRM, ("rm",)
                     ),
                 ),
-                ("destinations",),
             ),
         ),
-        ("alerts",),
     ),
     CommandGroup(
         "topic",
@@ -112,25 +108,14 @@ _EVERYDAY: Entries = (
             Command("describe", "cli.commands.topics.topic:describe", Access.READ, ("show",)),
             Command("delete", "cli.commands.topics.topic:delete", Access.CONFIRM, ("rm",)),
             Command("add-partitions", "cli.commands.topics.topic:add_partitions", Access.WRITE),
-            Command("trim", "cli.commands.topics.trim:trim", Access.CONFIRM, ("delete-records",)),
+            Command("trim", "cli.commands.topics.trim:trim", Access.CONFIRM),
             Command("resume-archiving", "cli.commands.topics.archiving:resume", Access.CONFIRM),
-            Command(
-                "describe-config",
-                "cli.commands.topics.config:describe_config",
-                Access.READ,
-                ("describe-configs",),
-            ),
-            Command(
-                "alter-config",
-                "cli.commands.topics.config:alter_config",
-                Access.CONFIRM,
-                ("alter-configs",),
-            ),
+            Command("describe-config", "cli.commands.topics.config:describe_config", Access.READ),
+            Command("alter-config", "cli.commands.topics.config:alter_config", Access.CONFIRM),
         ),
-        ("topics",),
     ),
-    Command("produce", "cli.commands.records.produce:produce", Access.WRITE, ("pub",)),
-    Command("consume", "cli.commands.records.consume:consume", Access.WRITE, ("sub",)),
+    Command("produce", "cli.commands.records.produce:produce", Access.WRITE),
+    Command("consume", "cli.commands.records.consume:consume", Access.WRITE),
     Command("health", "cli.commands.clusters.health:health", Access.READ),
 )
 _LOGS: Entries = (
@@ -152,7 +137,6 @@ _LOGS: Entries = (
             Command("apply", "cli.commands.dashboards.dashboard:apply", Access.WRITE),
             Command("delete", "cli.commands.dashboards.dashboard:delete", Access.CONFIRM, ("rm",)),
         ),
-        ("dashboards",),
     ),
     CommandGroup(
         "parser",
@@ -165,7 +149,6 @@ _LOGS: Entries = (
             Command("alter", "cli.commands.parsers.parser:alter", Access.CONFIRM),
             Command("delete", "cli.commands.parsers.parser:delete", Access.CONFIRM, ("rm",)),
         ),
-        ("parsers",),
     ),
     CommandGroup(
         "policy",
@@ -181,7 +164,6 @@ _LOGS: Entries = (
             Command("hash", "cli.commands.policies.hashing:hash_value", Access.READ),
             Command("detectors", "cli.commands.policies.listing:list_detectors", Access.READ),
         ),
-        ("policies",),
     ),
     Command("erase", "cli.commands.erasure.erase:erase", Access.CONFIRM),
     # An assistant should learn soon that the cluster is down.
@@ -194,19 +176,11 @@ _CONSUMERS: Entries = (
         (
             Command("list", "cli.commands.groups.group:list_groups", Access.READ, ("ls",)),
             Command("describe", "cli.commands.groups.group:describe", Access.READ, ("show",)),
-            Command(
-                "reset", "cli.commands.groups.reset:reset", Access.WRITE, ("reset-offsets", "seek")
-            ),
+            Command("reset", "cli.commands.groups.reset:reset", Access.WRITE),
             Command("skip", "cli.commands.groups.skip:skip", Access.WRITE),
             Command("delete", "cli.commands.groups.group:delete", Access.CONFIRM, ("rm",)),
-            Command(
-                "offset-delete",
-                "cli.commands.groups.group:offset_delete",
-                Access.CONFIRM,
-                ("delete-offsets",),
-            ),
+            Command("offset-delete", "cli.commands.groups.group:offset_delete", Access.CONFIRM),
         ),
-        ("groups",),
     ),
     CommandGroup(
         "queue",
@@ -221,16 +195,14 @@ _CONSUMERS: Entries = (
             Command("purge", "cli.commands.queues.changes:purge", Access.CONFIRM),
             Command("delete", "cli.commands.queues.changes:delete", Access.CONFIRM, ("rm",)),
         ),
-        ("queues",),
     ),
     CommandGroup(
         "record",
         "Show one record with its readers, or send it again.",
         (
-            Command("show", "cli.commands.records.single_record:show", Access.READ, ("describe",)),
+            Command("show", "cli.commands.records.single_record:show", Access.READ),
             Command("resend", "cli.commands.records.single_record:resend", Access.WRITE),
         ),
-        ("records",),
     ),
     CommandGroup(
         "transaction",
@@ -242,14 +214,13 @@ _CONSUMERS: Entries = (
             Command("describe", "cli.commands.groups.transaction:describe", Access.READ, ("show",)),
             Command("abort", "cli.commands.groups.transaction:abort", Access.CONFIRM),
         ),
-        ("transactions", "txn"),
     ),
     CommandGroup(
         "schema",
         "List, compare, check, register and import schemas.",
         (
             Command("list", "cli.commands.schemas.listing:list_subjects", Access.READ, ("ls",)),
-            Command("show", "cli.commands.schemas.listing:show", Access.READ, ("describe", "get")),
+            Command("show", "cli.commands.schemas.listing:show", Access.READ),
             Command("diff", "cli.commands.schemas.comparison:diff", Access.READ),
             Command(
                 "check",
@@ -257,9 +228,7 @@ _CONSUMERS: Entries = (
                 Access.READ,
                 error_exit_code=EXIT_ERROR,
             ),
-            Command(
-                "register", "cli.commands.schemas.registration:register", Access.WRITE, ("create",)
-            ),
+            Command("register", "cli.commands.schemas.registration:register", Access.WRITE),
             Command("delete", "cli.commands.schemas.deletion:delete", Access.CONFIRM, ("rm",)),
             Command("config", "cli.commands.schemas.config:config", Access.WRITE),
             Command(
@@ -269,7 +238,6 @@ _CONSUMERS: Entries = (
                 timeout_s=60,
             ),
         ),
-        ("schemas",),
     ),
 )
 _ACCESS: Entries = (
@@ -286,7 +254,6 @@ _ACCESS: Entries = (
             Command("delete", "cli.commands.security.user:delete", Access.CONFIRM, ("rm",)),
             Command("unbind", "cli.commands.security.user:unbind", Access.CONFIRM),
         ),
-        ("users",),
     ),
     CommandGroup(
         "token",
@@ -294,11 +261,8 @@ _ACCESS: Entries = (
         (
             Command("list", "cli.commands.security.token:list_tokens", Access.READ, ("ls",)),
             Command("create", "cli.commands.security.token:create", Access.WRITE),
-            Command(
-                "revoke", "cli.commands.security.token:revoke", Access.CONFIRM, ("delete", "rm")
-            ),
+            Command("revoke", "cli.commands.security.token:revoke", Access.CONFIRM, ("rm",)),
         ),
-        ("tokens",),
     ),
     CommandGroup(
         "acl",
@@ -314,7 +278,6 @@ _ACCESS: Entries = (
                 "check", "cli.commands.security.acl:check", Access.READ, error_exit_code=EXIT_ERROR
             ),
         ),
-        ("acls",),
     ),
     CommandGroup(
         "quota",
@@ -324,7 +287,6 @@ _ACCESS: Entries = (
             Command("set", "cli.commands.security.quota:set_", Access.WRITE),
             Command("unset", "cli.commands.security.quota:unset", Access.WRITE),
         ),
-        ("quotas",),
     ),
     CommandGroup(
         "tls",
@@ -337,16 +299,13 @@ _CLUSTER: Entries = (
         "cluster",
         "Describe the cluster, list its problems, and replicate its topics.",
         (
-            Command(
-                "describe", "cli.commands.clusters.cluster:describe", Access.READ, ("info", "show")
-            ),
+            Command("describe", "cli.commands.clusters.cluster:describe", Access.READ, ("show",)),
             Command("apply", "cli.commands.declarative.apply:apply", Access.CONFIRM),
             Command("health", "cli.commands.clusters.cluster:health", Access.READ),
             Command("replicate", "cli.commands.clusters.replicate:replicate", Access.WRITE),
             Command("confirm-retention", "cli.commands.clusters.retention:confirm", Access.CONFIRM),
             Command("accept-clock", "cli.commands.clusters.clock:accept", Access.CONFIRM),
         ),
-        ("clusters",),
     ),
     CommandGroup(
         "broker",
@@ -357,30 +316,20 @@ _CLUSTER: Entries = (
             Command("drain", "cli.commands.clusters.broker:drain", Access.CONFIRM),
             Command("decommission", "cli.commands.clusters.broker:decommission", Access.CONFIRM),
         ),
-        ("brokers",),
     ),
     CommandGroup(
         "partition",
         "Elect partition leaders and reassign replicas.",
         (
-            Command(
-                "elect", "cli.commands.clusters.partition:elect", Access.CONFIRM, ("elect-leaders",)
-            ),
+            Command("elect", "cli.commands.clusters.partition:elect", Access.CONFIRM),
             Command("reassign", "cli.commands.clusters.partition:reassign", Access.WRITE),
-            Command(
-                "reassignments",
-                "cli.commands.clusters.partition:reassignments",
-                Access.READ,
-                ("list-reassignments",),
-            ),
+            Command("reassignments", "cli.commands.clusters.partition:reassignments", Access.READ),
         ),
-        ("partitions",),
     ),
     CommandGroup(
         "node",
         "Unregister a broker or a coordinator.",
         (Command("unregister", "cli.commands.clusters.registration:unregister", Access.CONFIRM),),
-        ("nodes",),
     ),
     CommandGroup(
         "metadata",
@@ -432,18 +381,23 @@ _MACHINE: Entries = (
         "config",
         "Inspect the configuration of a node.",
         (Command("show", "cli.commands.nodes.config:show", Access.LOCAL),),
-        ("configs",),
     ),
-    CommandGroup("log", "Dump and verify segment files on this machine.", _SEGMENT_COMMANDS),
-    # Newcomers type this to read their logs, and scripts use it as an alias of `log`.
+    CommandGroup(
+        "log",
+        "Dump and verify segment files on this machine.",
+        (
+            Command("dump", "cli.commands.nodes.log:dump", Access.LOCAL),
+            Command("verify", "cli.commands.nodes.log:verify", Access.LOCAL),
+        ),
+    ),
+    # Newcomers type this to read their logs.
     CommandGroup(
         "logs",
         "To read your logs, use one of these commands:\n\n"
         "    millstream search @logs --since 1h 'level>=error'\n"
         "    millstream tail @logs\n\n"
         "`millstream ship` sends logs, and `millstream --help` lists all commands.",
-        _SEGMENT_COMMANDS,
-        is_listed=False,
+        (),
     ),
     Command("completion", "cli.commands.completion:completion", Access.LOCAL),
 )
@@ -463,18 +417,12 @@ class LazyGroup(TyperGroup):
     """A group that builds each of its commands on first use. By default it is the root group."""
 
     def __init__(
-        self,
-        entries: Entries = COMMANDS,
-        sections: Mapping[str, Entries] = _SECTIONS,
-        default: str = "",
-        **settings: Any,
+        self, sections: Mapping[str, Entries] = _SECTIONS, default: str = "", **settings: Any
     ) -> None:
         super().__init__(**settings)
+        self._sections = sections
         self._default = default
-        #: The names of the commands in each section of the help.
-        self.sections = {title: [one.name for one in listed] for title, listed in sections.items()}
-        listed_names = {name for names in self.sections.values() for name in names}
-        self.commands = _LazyCommands(entries, listed_names)  # type: ignore[assignment]
+        self.commands = _LazyCommands(chain(*sections.values()))  # type: ignore[assignment]
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Insert the default subcommand if the arguments name none."""
@@ -487,17 +435,22 @@ class LazyGroup(TyperGroup):
         """Return the names of the commands without building them."""
         return list(self.commands)
 
-    def get_help(self, ctx: Any) -> str:
-        """Return the help of the group."""
-        return format_help(self, ctx.command_path)
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """Write the commands by section, and then the options."""
+        for title, entries in self._sections.items():
+            commands = (self.commands[entry.name] for entry in entries)
+            if rows := [(one.name, _summary(one)) for one in commands if not one.hidden]:
+                with formatter.section(title):
+                    formatter.write_dl(rows)
+        _format_parameters(self, ctx, formatter)
 
 
-class _CommandWithHelp(TyperCommand):
-    def get_help(self, ctx: Any) -> str:
-        return format_help(self, ctx.command_path)
+class _Command(TyperCommand):
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        _format_parameters(self, ctx, formatter)
 
 
-class _CommandWithSeparator(_CommandWithHelp):
+class _CommandWithSeparator(_Command):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if "--" in args:  # The parser removes only the first one.
             args.insert(args.index("--"), "--")
@@ -505,16 +458,19 @@ class _CommandWithSeparator(_CommandWithHelp):
 
 
 class _LazyCommands(Mapping[str, Any]):
-    """Typer's commands by name and by alias. The help and completion offer only the listed ones."""
+    """Typer's commands by name and by alias. The help and completion offer no aliases."""
 
-    def __init__(self, entries: Entries, listed_names: set[str]) -> None:
-        self._listed_names = listed_names
-        self._entries = {name: entry for entry in entries for name in (entry.name, *entry.aliases)}
+    def __init__(self, entries: Iterable[Command | CommandGroup]) -> None:
+        self._entries = {
+            name: entry
+            for entry in entries
+            for name in (entry.name, *(entry.aliases if isinstance(entry, Command) else ()))
+        }
         self._built: dict[str, Any] = {}
 
     def __getitem__(self, name: str) -> Any:
         if name not in self._built:
-            self._built[name] = _build(self._entries[name], name, name not in self._listed_names)
+            self._built[name] = _build(self._entries[name], name)
         return self._built[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -524,21 +480,53 @@ class _LazyCommands(Mapping[str, Any]):
         return len(self._entries)
 
 
-def _build(entry: Command | CommandGroup, name: str, hidden: bool) -> Any:
+def _build(entry: Command | CommandGroup, name: str) -> Any:
     if isinstance(entry, CommandGroup):
         return LazyGroup(
-            entry.commands,
-            {"Commands": entry.commands} if entry.is_listed else {},
+            {"Commands": entry.commands},
             entry.default,
             name=name,
-            help=entry.help,
-            hidden=hidden or not entry.is_listed,
+            help=_with_unwrapped_examples(entry.help),
+            hidden=not entry.commands,
             no_args_is_help=True,
+            rich_markup_mode=None,
         )
     module, _, function_name = entry.function.partition(":")
     function = getattr(import_module(f"millstream_server.{module}"), function_name)
-    single = typer.Typer(add_completion=False)
-    kind = _CommandWithSeparator if entry.keeps_separator else _CommandWithHelp
-    register = single.command(name, cls=kind, hidden=hidden)
+    single = typer.Typer(add_completion=False, rich_markup_mode=None)
+    register = single.command(
+        name,
+        cls=_CommandWithSeparator if entry.keeps_separator else _Command,
+        help=_with_unwrapped_examples(inspect.cleandoc(function.__doc__ or "")),
+        hidden=name != entry.name,
+    )
     register(with_common_options(function, entry.access, entry.error_exit_code, entry.timeout_s))
     return typer.main.get_command(single)
+
+
+def _with_unwrapped_examples(text: str) -> str:
+    """Mark each indented paragraph, so that Typer keeps its lines."""
+    return text.replace("\n\n ", "\n\n\b\n ")
+
+
+def _summary(command: Any) -> str:
+    return str(command.help.partition("\n\n")[0])
+
+
+def _format_parameters(command: Any, ctx: Any, formatter: Any) -> None:
+    """Write Typer's descriptions of the parameters by section, which only its rich help would do.
+    Arguments have no Python types, and a default of 0, which means unset, is left out."""
+    sections = defaultdict(list)
+    for parameter in command.get_params(ctx):
+        parameter.show_default = bool(parameter.default)
+        if parameter.name in _COMPLETION_OPTIONS or not (row := parameter.get_help_record(ctx)):
+            continue
+        term, text = row
+        if parameter.param_type_name == "argument":
+            sections["Arguments"].append((parameter.metavar, text))
+        else:
+            text += "  [repeatable]" * parameter.multiple
+            sections[parameter.rich_help_panel or "Options"].append((term, text))
+    for title, rows in sections.items():
+        with formatter.section(title):
+            formatter.write_dl(rows)

@@ -34,7 +34,7 @@ def ship(
     patterns: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="FILE...",
+            metavar="FILE",
             help="Files, folders or quoted patterns. Without these and `--journal`, the service "
             "keeps the inputs that were named last. The default is the `.log` files in `/var/log`, "
             "the logs of Docker's containers, and the journal unless rsyslog copies it to those "

@@ -1,4 +1,4 @@
-"""The help of every command: readable placeholders, no old spellings, and valid examples."""
+"""The help of every command: readable placeholders, and valid examples."""
 
 import re
 import shlex
@@ -7,11 +7,14 @@ import tomllib
 import pytest
 import typer
 
-from millstream_server.cli.help import paragraphs, sections, subcommands
 from millstream_server.cli.main import app, main
 from tests.cluster.manual import ROOT as REPOSITORY
 
 ROOT = typer.main.get_command(app)
+
+
+def subcommands(command):
+    return {name: one for name, one in getattr(command, "commands", {}).items() if not one.hidden}
 
 
 def walk(command, path=()):
@@ -39,10 +42,9 @@ def test_help_fits_the_terminal_and_shows_no_python_types(help_of, columns):
     for path in COMMANDS:
         text = help_of(path, columns)
         assert text.startswith(f"Usage: millstream {path}")
-        assert max(map(len, text.splitlines())) <= columns, path
-        # Only a quoted pattern, such as 'took <ms> ms', may have angle brackets.
-        text = re.sub(r"(?<=\s)'(?:[\w |]*<\w+>)+[\w |]*'", "", text)
-        assert not re.search(r"[<{}…\x1b\xa0]|>(?!=)|\bNone\b", text), path
+        prose = [line for line in text.splitlines() if not line.startswith("      ")]
+        assert max(map(len, prose)) <= columns, path
+        assert not re.search(r"<(str|int|bool|list)|[\x1b\x08]|\bNone\b|default: 0\b", text), path
 
 
 def test_every_parameter_has_a_description_and_a_placeholder_for_its_value():
@@ -53,10 +55,14 @@ def test_every_parameter_has_a_description_and_a_placeholder_for_its_value():
             assert bool(parameter.metavar) != is_flag, (path, parameter.name)
 
 
-def test_the_usage_line_shows_required_options_and_optional_arguments(help_of):
-    assert "add-partitions [OPTIONS] -n N TOPIC...\n" in help_of("topic add-partitions")
-    assert "reassignments [OPTIONS] [TOPIC...]\n" in help_of("partition reassignments")
-    assert "ship [OPTIONS] [FILE...]\n" in help_of("setup ship")
+def test_the_help_marks_required_and_repeatable_options(help_of):
+    assert re.search(r"-n, .*?\[.*?required\]", " ".join(help_of("topic add-partitions").split()))
+    assert "`retention.ms=30d`. [repeatable]" in " ".join(help_of("topic create").split())
+
+
+def test_examples_keep_their_lines_in_a_narrow_terminal(help_of):
+    example = "millstream search @logs level=error --count-by service --every 1h"
+    assert f"\n      {example}\n" in help_of("search", 50)
 
 
 @pytest.mark.parametrize(
@@ -74,41 +80,33 @@ def test_dry_run_and_yes_are_accepted_but_listed_only_where_they_apply(help_of, 
     assert [option for option in ("--dry-run", "--yes") if option in text] == listed
 
 
-def test_old_spellings_are_accepted_but_not_listed(help_of):
-    text = help_of("topics create --replicas 3")
-    assert "--replication-factor" in text
-    assert "--replicas" not in text
-    assert "delete-records" not in help_of("topic")
-    assert "--show-completion" not in help_of("")
+def test_each_option_has_one_long_name():
+    for path, command in COMMANDS.items():
+        for parameter in command.params:
+            assert sum(name.startswith("--") for name in parameter.opts) <= 1, path
 
 
 def test_the_help_begins_with_the_everyday_commands_and_lists_each_command_once(help_of):
-    listed = sections(ROOT)
-    del listed["Options"]
-    title, everyday = next(iter(listed.items()))
-    assert title == "Everyday commands"
-    assert len(everyday) <= 10
-    assert [entry.term for entries in listed.values() for entry in entries] == [*subcommands(ROOT)]
-    assert "\nEveryday commands:\n  up " in help_of("")
+    commands, options = help_of("").split("\nEveryday commands:\n")[1].split("\nOptions:\n")
+    assert re.findall(r"(?m)^  (\w+)", commands) == [*subcommands(ROOT)]
+    assert len(re.findall(r"(?m)^  \w", commands.split("\n\n")[0])) <= 10
+    assert re.findall(r"--[\w-]+", options) == ["--version", "--help"]
 
 
 def test_the_help_and_the_package_describe_millstream_as_the_readme_does():
-    summary = paragraphs(ROOT)[0]
+    summary = ROOT.help.partition("\n\n")[0]
     assert summary in (REPOSITORY / "README.md").read_text()
     project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
     assert summary == f"Millstream is a{project['description'].removeprefix('A')}"
 
 
-def test_logs_leads_to_searching_and_still_has_the_commands_of_log(help_of):
+def test_logs_leads_to_searching(help_of):
     assert "millstream search @logs" in help_of("logs")
-    assert not re.search("segment|dump|verify", help_of("logs"))
-    for name in ("dump", "verify", "check"):
-        assert help_of(f"logs {name}").split("\n", 1)[1] == help_of(f"log {name}").split("\n", 1)[1]
 
 
 def test_each_health_command_refers_to_the_other(help_of):
-    assert "`millstream cluster health`" in help_of("health")
-    assert "`millstream health`" in help_of("cluster health")
+    assert "`millstream cluster health`" in " ".join(help_of("health").split())
+    assert "`millstream health`" in " ".join(help_of("cluster health").split())
 
 
 def test_a_group_without_a_command_prints_its_help(help_of, capsys):
@@ -120,8 +118,7 @@ def test_the_examples_in_the_help_are_valid_commands():
     examples = [
         (path, line.strip())
         for path, command in COMMANDS.items()
-        for paragraph in paragraphs(command)
-        for line in paragraph.splitlines()
+        for line in command.help.splitlines()
         if line.startswith("    millstream ")
     ]
     assert examples

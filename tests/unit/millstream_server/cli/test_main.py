@@ -20,6 +20,7 @@ def test_no_command_shows_the_help_and_is_a_usage_error(capsys: pytest.CaptureFi
     ("arguments", "expected"),
     [
         (["tpic"], "millstream: no such command 'tpic'"),
+        (["topics", "list"], "did you mean 'topic'"),
         (["topic", "lst"], "see `millstream topic --help`"),
         (["topic", "list", "--frmat", "json"], "no such option"),
         (["-b", "127.0.0.1:1", "topic", "list"], "options follow the command"),
@@ -50,8 +51,10 @@ def test_wrong_use_is_one_sentence_and_exit_code_2(
     assert captured.err.count("\n") == 1
 
 
-@pytest.mark.parametrize("alias", [["topics", "ls"], ["groups", "ls"], ["logs", "check"]])
-def test_plurals_and_short_forms_are_known(alias: list[str], capsys: pytest.CaptureFixture[str]):
+@pytest.mark.parametrize("alias", [["topic", "ls"], ["topic", "rm"], ["group", "show"]])
+def test_the_short_forms_of_the_shell_are_known(
+    alias: list[str], capsys: pytest.CaptureFixture[str]
+):
     assert main([*alias, "--help"]) == 0
 
 

@@ -289,7 +289,7 @@ def forget(
     name: options.Name,
     values: Annotated[
         list[str],
-        typer.Argument(metavar="FIELD=VALUE...", help="The group, such as `service=shop`."),
+        typer.Argument(metavar="FIELD=VALUE", help="The group, such as `service=shop`."),
     ],
 ) -> None:
     """Make a silence rule forget a retired service.

@@ -96,7 +96,6 @@ Groups = Annotated[
     list[str] | None,
     typer.Option(
         "--group",
-        "--queue",
         metavar="IDS",
         help="Watch only these groups and queues, separated by commas. `*` matches any text.",
     ),
@@ -140,7 +139,6 @@ By = Annotated[
     list[str] | None,
     typer.Option(
         "--by",
-        "--count-by",
         metavar="FIELDS",
         help="Fire separately for each value of up to four fields, separated by commas.",
     ),

@@ -25,7 +25,6 @@ Topics = Annotated[
     list[str] | None,
     typer.Option(
         "--topics",
-        "--topic",
         metavar="TOPICS",
         help="Topics or patterns, separated by commas. The default is `@logs`.",
         autocompletion=complete_topic,

@@ -34,7 +34,6 @@ def config(
         str | None,
         typer.Option(
             "--level",
-            "--compatibility",
             metavar="LEVEL",
             help="`backward`, `forward`, `full` or `none`. With `-transitive`, as in "
             "`full-transitive`, a schema is compared with all versions instead of the latest.",

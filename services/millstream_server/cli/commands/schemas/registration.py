@@ -55,7 +55,6 @@ def check(
         str | None,
         typer.Option(
             "--level",
-            "--compatibility",
             metavar="LEVEL",
             help="Apply this compatibility level instead of the subject's, such as `full`.",
         ),

@@ -127,7 +127,6 @@ def create(
         typer.Option(
             "-r",
             "--replication-factor",
-            "--replicas",
             metavar="N",
             help="The number of replicas of each partition. The default is the cluster's "
             "`default.replication.factor`.",

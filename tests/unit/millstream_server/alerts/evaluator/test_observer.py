@@ -270,7 +270,7 @@ def test_a_health_rule_notifies_of_a_finding_and_its_end(shop):
 def test_every_kind_survives_an_export_and_none_can_be_tested_on_the_past(shop, run, tmp_path):
     for command in (
         f"a {shop.name} --lag 90s --group 'x*,y'",
-        "b --backlog 0 --queue z",
+        "b --backlog 0 --group z",
         "c --retention 6h",
         "d --watch stuck --for 1m",
         "e --watch dead-letters --within 1h",

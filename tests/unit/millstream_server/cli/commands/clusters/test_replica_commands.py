@@ -70,7 +70,7 @@ def test_partitions_are_reassigned_and_reassignments_are_listed(
     assert (second.partitions[0].replication_factor, second.validate_only) == (2, True)
     assert not third.partitions[0].replica_ids
     assert (len(fourth.partitions), fourth.throttle_bytes_per_s) == (0, 0)
-    code, out, _ = run("partitions", "reassignments", "a", "--format", "json")
+    code, out, _ = run("partition", "reassignments", "a", "--format", "json")
     document = json.loads(out)
     assert [one["partition"] for one in document["reassignments"]] == [0, 1]
     assert document["throttleBytesPerS"] == 7
@@ -110,7 +110,7 @@ def test_brokers_are_listed_and_described_with_their_replicas(run: Run) -> None:
     (broker,) = json.loads(out)
     assert (code, broker["nodeId"], broker["leaderCount"], broker["replicaCount"]) == (0, 1, 2, 5)
     assert "fenced" in broker
-    assert "broker" in run("brokers", "ls")[1].lower()
+    assert "broker" in run("broker", "ls")[1].lower()
     code, out, _ = run("broker", "describe", "1", "--format", "json")
     assert [one["topic"] for one in json.loads(out)["replicas"]] == ["a", "a"]
     code, _, err = run("broker", "describe", "9")
