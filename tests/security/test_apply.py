@@ -104,7 +104,7 @@ def test_a_default_of_fewer_than_three_replicas_causes_a_warning(apply):
         ("- {name: wide, settings: {retention.ms: 3M}}", "topic wide: retention.ms"),
         ("- {name: other, settings: {retension.ms: 1}}", "topic other: "),
         ("- {", "while parsing"),
-        ("- {name: other, settings: {retention.ms: 12:00:00}}", "line 3: YAML reads digits"),
+        ("- {name: other, settings: {retention.ms: 12:00:00}}", "must be a duration"),
         ("\n".join(f"- {{name: t{n}, partitions: 9000}}" for n in range(6)), "50000 is the limit"),
         ("users: [{name: eve, passwordFile: missing}]", "missing"),
         ("users: [{name: token, passwordFile: password}]", "cannot log in"),

@@ -1,39 +1,34 @@
 """Each kind of file that users write, with the mistakes that they make. A mistake gives the
-intended result, or an error or a warning that names its cause and its line."""
+intended result, or a message that names its cause."""
 
 from functools import reduce
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import yaml
 
 from millstream import InvalidConfigError
 from millstream._client.credential_sources import TokenFile
-from millstream.shared.text.reporting import FILES_LOGGER, warn_once
 from millstream_server.archive.store import bucket_options
 from millstream_server.cli.commands.alerts.destination_options import read_body, read_secret
+from millstream_server.cli.commands.alerts.rule_file import DeclaredRule
 from millstream_server.cli.commands.declarative.declaration import parse_declaration
 from millstream_server.cli.commands.groups.offset_file import parse_offsets
+from millstream_server.cli.commands.schemas.schema_file import read_schema
 from millstream_server.cli.commands.security.users import obtain_password
-from millstream_server.cli.invocation import credentials
-from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.properties import read_properties_file
+from millstream_server.cli.invocation.yaml_file import parse_yaml
+from millstream_server.cli.invocation.yaml_output import yaml_text
 from millstream_server.node.config.sources import ConfigError, load_config
 from millstream_server.node.files.secret_files import admin_token_hash
 from millstream_server.security.authentication.tokens import hash_of
 from millstream_server.sql.command import _read_sql
 
-LEFT, RIGHT, NBSP, DASH = "\u201c", "\u201d", "\xa0", "\u2013"
 SECRET = "0123456789abcdef" * 2
-ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-32"]
-
-
-@pytest.fixture(autouse=True)
-def warned(caplog):
-    """Return a function that returns the warnings so far."""
-    warn_once.cache_clear()
-    caplog.set_level("WARNING", FILES_LOGGER)
-    return lambda: "\n".join(caplog.messages)
+ENCODINGS = ["utf-8", "utf-8-sig"]
+OTHER_ENCODINGS = ["utf-16", "utf-16-le", "cp1252"]
 
 
 @pytest.fixture
@@ -43,14 +38,6 @@ def saved(tmp_path):
         return str(tmp_path / name)
 
     return saved
-
-
-def assert_warning(found, line, cause):
-    if cause:
-        assert f"line {line}: " in found
-        assert cause in found
-    else:
-        assert not found
 
 
 # YAML. `alert apply` and `dashboard apply` read parts of the file of `cluster apply`.
@@ -82,121 +69,74 @@ def declared(entry, typed):
 
 
 @pytest.mark.parametrize(
-    ("entry", "typed", "value", "warning"),
+    ("entry", "typed", "value"),
     [
-        ("setting", "retention.ms: 010", 10, ""),
-        ("setting", "retention.ms: 1_000", 1000, ""),
-        ("setting", "retention.ms: 6.048e+08", 604_800_000, ""),
-        ("setting", "retention.ms: -1", -1, ""),
-        ("setting", "retention.ms: 30d  # a month", "30d", ""),
-        ("setting", "retention.ms:\t30d", "30d", ""),
-        ("setting", f"retention.ms: {DASH}1", f"{DASH}1", "en dash"),
-        ("setting", f"retention.ms: {LEFT}30d{RIGHT}", f"{LEFT}30d{RIGHT}", "curly quotes"),
-        ("setting", f"retention.ms: 30d{NBSP}", f"30d{NBSP}", "no-break space"),
-        ("setting", "preallocate: no", False, ""),
-        ("setting", "min.cleanable.dirty.ratio: 0.10", 0.1, ""),
-        ("topic", "partitions: 010", 10, ""),
-        ("topic", "partitions: 08", 8, ""),
-        ("topic", "partitions: 0x10", 16, ""),
-        ("topic", "partitions: 1e3", 1000, ""),
-        ("rule", "above: 1e3", 1000, ""),
-        ("rule", "above: 1.10", 1.1, ""),
-        ("rule", "silence: on", True, ""),
-        ("rule", "query: 500", "500", ""),
-        ("rule", "query: 010", "010", ""),
-        ("rule", "query: 1.10", "1.10", ""),
-        ("rule", "query: no", "no", ""),
-        ("rule", "query: 12:00:00", "12:00:00", ""),
-        ("rule", "query: 2026-01-05", "2026-01-05", ""),
-        ("rule", "query: !!str 010", "010", ""),
-        ("rule", "to: [007, on]", ("007", "on"), ""),
-        ("rule", "query: '\"timed out\"'", '"timed out"', ""),
-        ("rule", 'query: "level=error shop"', "level=error shop", ""),
-        ("rule", 'query: "timed out"', "timed out", "for a phrase"),
-        ("rule", f"query: {LEFT}timed out{RIGHT}", f"{LEFT}timed out{RIGHT}", "curly quotes"),
-        ("rule", "query: build #42", "build", "begins a comment"),
-        ("rule", "query: order #([0-9]+)", "order", "begins a comment"),
-        ("rule", "query: build # the nightly one", "build", ""),
-        ("rule", "description: Ask in #oncall", "Ask in", "begins a comment"),
-        ("rule", f"description: See {LEFT}Disks{RIGHT}", f"See {LEFT}Disks{RIGHT}", ""),
-        ("label", "page: true", True, ""),
-        ("label", "page: yes", True, "as true"),
-        ("label", "code: 1_000", 1000, "as 1000"),
-        ("label", "code: 010", "010", ""),
-        ("label", "version: 1.10", "1.10", ""),
-        ("label", "commit: 1e3", "1e3", ""),
-        ("label", "at: 12:30", "12:30", ""),
-        ("label", "on: call", "call", ""),
-        (
-            "parser",
-            "levels: {010: info, 3: warn, no: x}",
-            {"010": "info", 3: "warn", "no": "x"},
-            "",
+        ("setting", "retention.ms: 010", "010"),
+        ("setting", "retention.ms: 12:00:00", "12:00:00"),
+        ("setting", "retention.ms: 30d  # a month", "30d"),
+        ("topic", "partitions: 10", 10),
+        ("topic", 'partitions: "3"', 3),
+        ("topic", "partitions: 1e3", 1000),
+        ("rule", "silence: True", True),
+        ("rule", "lag: null", None),
+        *(
+            ("rule", f"query: {text}", text)
+            for text in ("500", "010", "1.10", "no", "true", "12:00:00", "2026-01-05", "=")
         ),
-        ("parser", f"where: app={LEFT}a{RIGHT}", f"app={LEFT}a{RIGHT}", "curly quotes"),
-        ("parser", r'regex: "\bid\b"', "\bid\b", "control character"),
-        ("parser", r"regex: '\bid\b'", r"\bid\b", ""),
-        ("policy", 'where: app=""a b""', 'app=""a b""', "doubled quotes"),
-        ("policy", "drop: off", False, ""),
-        ("dashboard", f"filter: app={LEFT}a{RIGHT}", f"app={LEFT}a{RIGHT}", "curly quotes"),
+        ("rule", "to: [007, on]", ("007", "on")),
+        ("rule", "query: '\"timed out\"'", '"timed out"'),
+        ("rule", r'description: "\ud83d\ude00"', "\U0001f600"),
+        ("label", "page: true", "true"),
+        ("label", "on: yes", "yes"),
+        ("label", "version: 1.10", "1.10"),
+        ("parser", "levels: {010: info, 3: warn}", {"010": "info", "3": "warn"}),
+        ("parser", r"regex: '\bid\b'", r"\bid\b"),
+        ("dashboard", "filter: 404", "404"),
     ],
 )
-def test_a_yaml_value_is_read_as_intended_or_with_a_warning(entry, typed, value, warning, warned):
-    found = declared(entry, typed)
-    assert (found, type(found)) == (value, type(value))
-    assert_warning(warned(), 5, warning)
+def test_a_yaml_value_is_read_as_the_type_of_its_key(entry, typed, value):
+    assert declared(entry, typed) == value
 
 
 @pytest.mark.parametrize(
     ("entry", "typed", "cause"),
     [
-        ("setting", "retention.ms: 12:00:00", "base 60"),
-        ("setting", "retention.ms: 1:30.5", "base 60"),
-        ("setting", "retention.ms:", "got `null`"),
+        ("setting", "retention.ms:", "got `null`.*write a value"),
         ("setting", "retention.ms=30d", "Expected `object`"),
-        ("topic", "partitions: 1,000", "Expected `int`"),
-        ("topic", "partitions: 2026-01-05", "Expected `int`"),
-        ("topic", 'partitions: "3"', "quotes, which make the value a text"),
-        ("topic", "partitions: yes", "Expected `int`"),
-        ("topic", "partitions: !!int many", "not a valid int"),
-        ("topic", f"partitions: {LEFT}3{RIGHT}", "curly quotes"),
-        ("topic", f"partitions: {DASH}3", "en dash"),
-        ("topic", f"{NBSP}partitions: 3", "no-break space"),
-        ("topic", "\tpartitions: 3", "a tab"),
+        ("topic", "partitions: 010", r"topics\[0\].partitions.*without leading zeros"),
+        ("topic", "partitions: 12:00:00", "a whole number"),
+        ("topic", "partitions: 1,000", "separators"),
+        ("topic", "\tpartitions: 3", "line 5: .*indent with spaces"),
+        ("topic", "\xa0partitions: 3", r"unknown field `\\xa0partitions`"),
         ("topic", "partition: 3", "the valid keys are name, partitions"),
-        ("topic", "name: u", "duplicate key `name`"),
-        ("topic", "settings: {{ settings }}", "braces"),
+        ("topic", "name: u", "line 5: duplicate key `name`$"),
+        ("topic", "settings: {{ settings }}", "line 5: a key must be a text"),
         ("topic", "partitions: 3\x1b", "not allowed"),
-        ("rule", "for: 1:30", "base 60"),
-        ("rule", "query: null", "put it in quotes"),
-        ("rule", 'query: ""timed out""', "doubled quotes"),
-        ("rule", 'query: "timed out" level=error', "text after a closing quote"),
-        ("rule", f'query: "timed out{RIGHT}', "curly quotes"),
-        ("rule", 'query: "timed out', "not closed"),
-        ("rule", "query: error: disk full", "a colon inside a value"),
-        ("rule", "query: *timeout", "begins with a sign"),
-        ("rule", "query: !debug", "begins with a sign"),
-        ("rule", "by: [@route]", "begins with a sign"),
-        ("parser", r'regex: "\d+"', "a backslash"),
+        ("rule", "abov: 3", r"`\$.alerts.rules\[0\]`; the valid keys are name, topics"),
+        ("rule", "silence: yes", "true or false"),
+        ("rule", "query: null", "got `null`"),
+        ("rule", 'query: "timed out" level=error', "line 5: .*single quotes"),
+        ("rule", 'query: "timed out', "quoted scalar in line 5"),
+        ("rule", "query: error: disk full", "line 5: .*single quotes"),
+        ("rule", "query: *timeout", "line 5: .*single quotes"),
+        ("parser", r'regex: "\d+"', "line 5: .*single quotes"),
     ],
 )
-def test_an_invalid_yaml_value_is_reported_with_its_line(entry, typed, cause):
-    with pytest.raises(UsageError, match="f, line 5: ") as raised:
+def test_an_invalid_yaml_value_is_reported_with_its_cause(entry, typed, cause):
+    with pytest.raises(UsageError, match=cause):
         declared(entry, typed)
-    assert cause in raised.value.message
 
 
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (f"topics:\n{DASH} name: a\n  partitions: 1".encode(), "line 2 has the character U\\+2013"),
-        (f"topics:\n{NBSP * 2}- name: a".encode(), "line 2 has the invisible character"),
-        (f"topics:\n- name: {LEFT}a{RIGHT}".encode("cp1252"), "in line 2; save it as UTF-8"),
-        ("topics: []".encode("utf-16-le"), "UTF-16 without a byte-order mark"),
+        ("topics:\n- name: é".encode("cp1252"), "f is not UTF-8"),
+        ("topics: []".encode("utf-16-le"), "f is not UTF-8"),
         (b"topics: []\n---\nusers: []", "line 2: expected a single document"),
-        (b"topics: &a [*a]", "nested too deeply"),
+        (b"topics: &a [*a]", "Expected `object`"),
         (b"topics: [{<<: {name: a, name: b}}]", "duplicate key"),
-        (b"```yaml\ntopics: []\n```", "line 1: .*Markdown"),
+        (b"topics: [{<<: {partitions: 1}, name: a, name: b}]", "duplicate key"),
+        (b"%YAML 1.3\n---\ntopics: []", "unknown version"),
         (b"# nothing", "f is empty"),
     ],
 )
@@ -205,33 +145,63 @@ def test_a_yaml_file_with_a_wrong_structure_names_the_cause(content, message):
         parse_declaration(content, "f")
 
 
-@pytest.mark.parametrize("encoding", ENCODINGS)
-def test_yaml_with_anchors_is_read_in_every_encoding(encoding, warned):
+@pytest.mark.parametrize(
+    "typed",
+    ["url: *S", "url: !S", "url: !S!x", "url:S", "url: S, url: S", "url: 'S", "headers: S", "S: x"],
+)
+def test_an_error_in_yaml_does_not_quote_a_secret(typed):
+    text = f"alerts: {{destinations: [{{name: d, {typed.replace('S', SECRET * 2)} }}]}}"
+    with pytest.raises(UsageError) as raised:
+        parse_declaration(text.encode(), "f")
+    assert SECRET not in raised.value.message
+
+
+def test_a_threshold_is_a_decimal_number():
+    def threshold(typed):
+        return (
+            parse_yaml(b"name: r\ntopics: t\nabove: " + typed, "f", DeclaredRule).resolved().above
+        )
+
+    assert list(map(threshold, [b"010", b"1e3", b"0.5", b"1_000"])) == [10, 1000, 0.5, 1000]
+    for typed in (b"1,5", b"12:00:00", b"sNaN"):
+        with pytest.raises(UsageError, match="above must be a number"):
+            threshold(typed)
+
+
+def test_a_mask_whose_word_boundary_became_a_backspace_is_rejected():
+    text = rb'policies: [{name: p, topics: t, regexes: ["\bid\b"]}]'
+    with pytest.raises(UsageError, match="use single quotes"):
+        parse_declaration(text, "f").policies[0].resolved()
+
+
+@pytest.mark.parametrize("encoding", [*ENCODINGS, "utf-16"])
+def test_yaml_with_anchors_is_read(encoding):
     text = (
         "topics:\r\n- &a {name: a, partitions: 2}\r\n- &b {<<: *a, name: b}\r\n- {<<: *b, name: c}"
     )
     topics = parse_declaration(text.encode(encoding), "f").topics
     assert [(one.name, one.partitions) for one in topics] == [("a", 2), ("b", 2), ("c", 2)]
-    assert not warned()
 
 
-def test_the_quotes_of_json_cause_no_warning(warned):
+def test_json_may_be_indented_with_tabs():
     text = b'{\n\t"dashboards": [{"name": "d", "filter": "timed out"}]\n}'
     assert parse_declaration(text, "f").dashboards[0].filter == "timed out"
-    assert not warned()
+
+
+def test_written_yaml_means_the_same_in_both_versions():
+    texts = ["no", "12:30", "010", "1e3", "null", "", "2026-01-05", "a\nb", "é\x1b", "a b " * 99]
+    document = {"z": texts, "a": []}
+    text = yaml_text(document)
+    assert text.startswith("z:\n- 'no'\n")
+    assert yaml.safe_load(text) == parse_yaml(text.encode(), "f", dict) == document
 
 
 # Offsets. The forms of spreadsheets are tested with their parser.
 
 
-@pytest.mark.parametrize(
-    ("typed", "offset", "warning"),
-    [("010", 10, ""), ("1_000", 1000, ""), ("1\n  offset: 2", 2, "duplicate key")],
-)
-def test_an_offset_in_yaml_is_read_as_intended(typed, offset, warning, warned):
-    found = parse_offsets(f"- topic: no\n  partition: 0\n  offset: {typed}", "g")
-    assert found.offsets == {("no", 0): offset}
-    assert_warning(warned(), 4, warning)
+def test_an_offset_in_yaml_is_read_as_intended():
+    found = parse_offsets("- topic: no\n  partition: 0\n  offset: 010", "g")
+    assert found.offsets == {("no", 0): 10}
 
 
 def test_a_time_of_day_is_no_offset():
@@ -255,126 +225,97 @@ READERS = {
 
 @pytest.mark.parametrize("key", READERS)
 @pytest.mark.parametrize(
-    ("form", "typed", "value", "warning"),
+    ("form", "typed", "value"),
     [
-        ("properties", "KEY = a b ", "a b", ""),
-        ("properties", "KEY=010", "010", ""),
-        ("properties", f"KEY{NBSP}={NBSP}a{NBSP}", "a", ""),
-        ("properties", "KEY=a#1", "a#1", ""),
-        ("properties", r"KEY=a \#1", "a #1", ""),
-        ("properties", "KEY=a # west", "a # west", "a comment"),
-        ("properties", "KEY=a // west", "a // west", "a comment"),
-        ("properties", 'KEY="a"', '"a"', "quotes"),
-        ("properties", "KEY='a'", "'a'", "quotes"),
-        ("properties", f"KEY={LEFT}a{RIGHT}", f"{LEFT}a{RIGHT}", "curly quotes"),
-        ("properties", "KEY=a\u200b", "a\u200b", "zero width space"),
-        ("properties", "KEY=C:\\\nlog.level=info", "C:log.level=info", "a backslash at its end"),
-        ("toml", 'KEY = "a" # west', "a", ""),
-        ("toml", r"KEY = 'C:\temp'", r"C:\temp", ""),
-        ("toml", r'KEY = "C:\temp"', "C:\temp", "control character"),
-        ("toml", f'KEY = "{LEFT}a{RIGHT}"', f"{LEFT}a{RIGHT}", "curly quotes"),
-        ("toml", f'KEY = "a{NBSP}"', f"a{NBSP}", "no-break space"),
+        ("properties", "KEY = a b ", "a b"),
+        ("properties", "KEY=010", "010"),
+        ("properties", "KEY=12:00:00", "12:00:00"),
+        ("properties", "KEY=a#1", "a#1"),
+        ("properties", r"KEY=C:\\data", r"C:\data"),
+        ("toml", 'KEY = "a" # west', "a"),
+        ("toml", r"KEY = 'C:\temp'", r"C:\temp"),
     ],
 )
-def test_a_setting_keeps_its_meaning_and_a_mistake_gets_a_warning(
-    key, form, typed, value, warning, saved, warned
-):
+def test_a_setting_is_read_as_written(key, form, typed, value, saved):
     assert READERS[key](saved(f"f.{form}", f"# Settings\n{typed.replace('KEY', key)}\n")) == value
-    assert_warning(warned(), 2, warning)
 
 
 @pytest.mark.parametrize("key", READERS)
 @pytest.mark.parametrize(
     ("form", "typed"), [("properties", "KEY=a\nKEY=b"), ("toml", "KEY = 'a'\n'KEY' = 'b'")]
 )
-def test_the_last_of_two_values_applies_with_a_warning(key, form, typed, saved, warned):
+def test_the_last_of_two_values_applies_with_a_warning(key, form, typed, saved, caplog):
     assert READERS[key](saved(f"f.{form}", typed.replace("KEY", key))) == "b"
-    assert_warning(warned(), 2, f"{key} is also set in line 1")
+    assert f"{key} is set more than once" in caplog.text
 
 
 @pytest.mark.parametrize("key", READERS)
 @pytest.mark.parametrize(
     ("form", "typed", "cause"),
     [
-        ("properties", "; KEY is the zone", "a comment begins with #"),
-        ("properties", "[section]", "not key=value"),
-        ("properties", "\ufeffKEY=a", "invisible character"),
-        ("toml", "KEY = 30d", "needs quotes"),
-        ("toml", "```", "Markdown"),
-        ("toml", "KEY = no", "needs quotes"),
+        ("properties", "; KEY is the zone", "a comment with #"),
+        ("properties", "[section]", "key=value"),
+        ("properties", SECRET, "key=value"),
+        ("properties", rf"KEY={SECRET}\.", "two backslashes"),
+        ("properties", rf"KEY=\users{SECRET}", "two backslashes"),
+        ("toml", f"KEY = x{SECRET}", "quotes"),
         ("toml", "KEY = 010", "leading zero"),
-        ("toml", f"KEY = {LEFT}a{RIGHT}", "curly quotes"),
-        ("toml", 'KEY = ""a""', "doubled quotes"),
-        ("toml", f"KEY ={NBSP}'a'", "no-break space"),
-        ("toml", f"KEY = {DASH}1", "en dash"),
-        ("toml", r'KEY = "C:\data"', "backslash"),
+        ("toml", "KEY = \u201ca\u201d", "straight quotes"),
     ],
 )
-def test_an_invalid_line_of_settings_is_reported(key, form, typed, cause, saved):
+def test_an_invalid_line_of_settings_is_reported_without_its_text(key, form, typed, cause, saved):
     with pytest.raises((UsageError, ConfigError), match="line 2") as raised:
-        READERS[key](saved(f"f.{form}", f"# Settings\n{typed.replace('KEY', key)}"))
+        READERS[key](saved(f"f.{form}", f"# Settings\n{typed.replace('KEY', key)}\n"))
     assert cause in str(raised.value)
+    assert SECRET not in str(raised.value)
 
 
 @pytest.mark.parametrize("key", READERS)
-@pytest.mark.parametrize("encoding", ENCODINGS)
 @pytest.mark.parametrize(("form", "line"), [("properties", "KEY=é"), ("toml", 'KEY = "é"')])
-def test_settings_are_read_in_every_encoding(key, encoding, form, line, saved, warned):
+def test_settings_must_be_utf_8(key, form, line, saved):
     text = f"# Settings\r\n\t{line.replace('KEY', key)}\r\n"
-    assert READERS[key](saved(f"f.{form}", text, encoding)) == "é"
-    assert not warned()
+    for encoding in ENCODINGS:
+        assert READERS[key](saved(f"f.{form}", text, encoding)) == "é"
+    for encoding in OTHER_ENCODINGS:
+        with pytest.raises((UsageError, ConfigError), match=f"f.{form}.*not UTF-8"):
+            READERS[key](saved(f"f.{form}", text, encoding))
 
 
 @pytest.mark.parametrize(
-    ("name", "text"),
+    ("name", "text", "message"),
     [
-        ("f.properties", "\nlog.retention.ms=12:00:00"),
-        ("f.properties", "\nlog.retension.ms=1"),
-        ("f.toml", "[log]\nretention.ms = 12:00:00"),
+        ("f.properties", "a.b=\\\n", "f.properties, line 1: unknown key"),
+        ("f.properties", "node.id=\\\n1\nlog.retention.ms=12:00:00", "line 3.*a duration"),
+        ("f.toml", "[log]\nretention.ms = 12:00:00", "log.retention.ms = .*f.toml"),
     ],
 )
-def test_an_invalid_setting_of_a_node_is_reported_with_its_line(name, text, saved):
-    with pytest.raises(ConfigError, match=f"{name}, line 2"):
+def test_an_invalid_setting_of_a_node_is_reported_with_its_place(name, text, message, saved):
+    with pytest.raises(ConfigError, match=message):
         load_config(saved(name, text), {}, {})
 
 
-def test_a_client_is_warned_about_a_synonym_and_a_respelled_password(saved, warned):
+def test_a_client_is_warned_about_a_synonym_and_keeps_a_password_that_is_a_number(saved, caplog):
     found = read_properties_file(saved("f.toml", "linger.ms = 1\nlinger_ms = 2\npassword = 1.10"))
-    assert found["password"] == "1.1"
-    assert_warning(warned(), 2, "linger_ms is also set in line 1")
-    assert_warning(warned(), 3, "read as a number")
+    assert found["password"] == "1.10"
+    assert "linger_ms is set more than once" in caplog.text
 
 
-# Environment files reach the program as variables, after systemd or Docker has read them.
-
-
-@pytest.mark.parametrize(
-    ("value", "cause"),
-    [
-        ('"hunter2"', "quotes"),
-        (f"{LEFT}hunter2{RIGHT}", "curly quotes"),
-        ("hunter2 # west", "a comment"),
-        ("hunter2\r", "a carriage return"),
-        ("hunter2 ", "a space"),
-    ],
-)
-def test_a_variable_keeps_its_meaning_and_a_mistake_gets_a_warning(value, cause, warned):
-    assert load_config(None, {"MILLSTREAM_BROKER__RACK": value}, {}).config.rack == value
-    assert credentials.from_environment({"MILLSTREAM_PASSWORD": value}) == {"password": value}
-    for name in ("MILLSTREAM_BROKER__RACK", "MILLSTREAM_PASSWORD"):
-        assert f"{name}: the value has {cause}" in warned()
-    assert "hunter2" not in warned()
-
-
-def test_two_variables_for_one_setting_cause_a_warning(warned):
+def test_two_variables_for_one_setting_cause_a_warning(caplog):
     load_config(None, {"MILLSTREAM_NODE__ID": "1", "MILLSTREAM_NODE_ID": "2"}, {})
-    assert "another variable also sets node.id" in warned()
+    assert "MILLSTREAM_NODE_ID: node.id is set more than once" in caplog.text
 
 
-# Secrets. Each function returns True if a file holds a secret.
+# Secrets.
 
+
+def header_of(file):
+    file.start(print)
+    return file.current().header
+
+
+# Each function returns True if a file holds a secret.
 SECRET_READERS = {
-    "token": lambda path, secret: TokenFile(path).current().header == f"Bearer {secret}",
+    "token": lambda path, secret: header_of(TokenFile(path)) == f"Bearer {secret}",
     "node": lambda path, secret: (
         admin_token_hash(SimpleNamespace(admin_token_file=path)) == hash_of(secret)
     ),
@@ -385,37 +326,39 @@ SECRET_READERS = {
 
 @pytest.mark.parametrize("kind", SECRET_READERS)
 @pytest.mark.parametrize("encoding", ENCODINGS)
-def test_a_secret_is_read_in_every_encoding(kind, encoding, saved, warned):
+def test_a_secret_is_read_without_its_mark_and_line_ending(kind, encoding, saved):
     assert SECRET_READERS[kind](saved("f", f"{SECRET}\r\n", encoding), SECRET)
-    assert not warned()
 
 
 @pytest.mark.parametrize("kind", SECRET_READERS)
-def test_a_quoted_secret_keeps_its_quotes_with_one_warning_that_hides_it(kind, saved, warned):
-    for _ in range(2):
-        assert SECRET_READERS[kind](saved("f", f'"{SECRET}"\n'), f'"{SECRET}"')
-    assert warned().count("the value has quotes") == 1
-    assert SECRET not in warned()
+@pytest.mark.parametrize("encoding", OTHER_ENCODINGS)
+def test_a_secret_in_another_encoding_is_rejected_and_not_quoted(kind, encoding, saved):
+    path = saved("f", f"{SECRET}é", encoding)
+    with pytest.raises(Exception, match="not UTF-8") as raised:
+        SECRET_READERS[kind](path, SECRET)
+    assert SECRET not in str(raised.value)
 
 
-def test_a_token_with_a_comment_is_rejected_with_the_cause(saved, warned):
+def test_a_token_with_a_comment_is_rejected(saved):
     with pytest.raises(InvalidConfigError, match="one token"):
         TokenFile(saved("f", f"{SECRET} # for CI")).start(print)
-    assert "a comment" in warned()
 
 
 # Other files.
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
-def test_sql_templates_and_aws_profiles_are_read_in_every_encoding(encoding, saved):
+def test_sql_templates_and_aws_profiles_may_have_a_mark(encoding, saved):
     path = saved("f", "[default]\r\nregion = é\r\n", encoding)
     assert _read_sql(None, path) == read_body(Path(path)) + "\n" == "[default]\nregion = é\n"
     assert bucket_options._profile({"AWS_CONFIG_FILE": path}) == {"REGION": "é"}
 
 
-def test_the_mistakes_in_an_aws_profile_are_named_without_its_secrets(saved, warned):
-    bucket_options._profile({"AWS_CONFIG_FILE": saved("f", '[default]\nregion = "eu"')})
-    assert "region of [default]: the value has quotes" in warned()
+def test_a_schema_in_another_encoding_is_rejected(saved):
+    with pytest.raises(CommandError, match=r"f\.avsc: it is not UTF-8"):
+        read_schema(saved("f.avsc", '"string"', "utf-16"))
+
+
+def test_an_invalid_aws_profile_is_reported_without_its_secrets(saved):
     with pytest.raises(bucket_options.StoreError, match=r"line 2 is not key = value$"):
         bucket_options._profile({"AWS_CONFIG_FILE": saved("f", f"[default]\n{SECRET}")})

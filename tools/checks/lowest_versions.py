@@ -31,7 +31,7 @@ TESTS = (
     f"{_SERVER}/schemas/formats",  # avro, grpcio-tools, jsonschema, referencing
     f"{_SERVER}/cli/test_help.py",  # typer
     f"{_SERVER}/cli/test_main.py",
-    f"{_SERVER}/cli/test_control_characters.py",  # rich, pyyaml
+    f"{_SERVER}/cli/test_control_characters.py",  # rich, ruamel.yaml
     f"{_SERVER}/cli/commands/security/test_tls_init.py",  # cryptography
     f"{_SERVER}/cli/commands/logs/test_search_commands.py",  # all layers of a node and the SDK
     f"{_SERVER}/search/test_query.py",  # google-re2, stringzilla
@@ -41,6 +41,8 @@ TESTS = (
     f"{_SERVER}/search/scan/test_sealed_results.py",
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
     f"{_SERVER}/node/config/test_config.py",  # pydantic
+    f"{_SERVER}/runtime/test_properties.py",  # javaproperties
+    f"{_SERVER}/installer/test_setup.py",  # tomlkit
     f"{_SERVER}/node/test_node.py",  # grpcio-health-checking, pysyncobj
     f"{_SERVER}/runtime/test_http_client.py",  # httpx
     f"{_SERVER}/runtime/test_logs.py",  # structlog

@@ -1,34 +1,49 @@
 """Changes single settings in a file that its owner also edits, and keeps all other lines."""
 
-import json
 import re
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Mapping, MutableMapping
 from pathlib import Path
+from typing import Any
+
+import tomlkit
+from tomlkit.exceptions import TOMLKitError
 
 from millstream_server.cli.commands.security.files import write_file
 from millstream_server.cli.invocation.failures import CommandError
 
-_TABLE_HEADER = re.compile(r"^[ \t]*\[", re.MULTILINE)
 _SPECIAL_IN_VARIABLES = re.compile(r'["\\$`]')
 
 
 def with_toml_settings(text: str, settings: Mapping[str, str]) -> str:
-    """Return TOML in which the dotted keys have these values. Raises CommandError if the text
-    defines a key in another way than on a line of its own."""
-    header = _TABLE_HEADER.search(text)
-    tables_start = header.start() if header else len(text)
-    top = text[:tables_start]
-    for key, value in settings.items():
-        top = _with_line(top, key, f"{key} = {json.dumps(value, ensure_ascii=False)}")
-    changed = top + text[tables_start:]
+    """Return TOML in which the dotted keys have these values. Raises CommandError if a new key
+    conflicts with a table."""
     try:
-        tomllib.loads(changed)
-    except tomllib.TOMLDecodeError as error:
+        for name, value in settings.items():
+            # tomlkit cannot always edit a document to which it has added dotted keys.
+            document = tomlkit.parse(text)
+            if not _replace(document, name, value):
+                document.append(tomlkit.key(name.split(".")), value)
+            text = document.as_string()
+        tomllib.loads(text)  # The node reads the file with this stricter parser.
+    except (TOMLKitError, tomllib.TOMLDecodeError) as error:
         raise CommandError(
             f"cannot change the node's settings ({error}): edit the file yourself"
         ) from None
-    return changed
+    return text
+
+
+def _replace(table: MutableMapping[str, Any], name: str, value: str) -> bool:
+    """Replace each value of a setting, however tables and quotes divide its name. Return False if
+    it has none."""
+    is_found = False
+    for key, old in list(table.items()):
+        if isinstance(old, MutableMapping):
+            if name.startswith(f"{key}."):
+                is_found |= _replace(old, name.removeprefix(f"{key}."), value)
+        elif key == name:
+            table[key], is_found = value, True
+    return is_found
 
 
 def with_variables(text: str, variables: Mapping[str, str]) -> str:
@@ -54,7 +69,7 @@ def set_variables(path: Path, variables: Mapping[str, str]) -> bool:
 
 
 def _assignment(key: str) -> re.Pattern[str]:
-    return re.compile(rf'^[ \t]*"?{re.escape(key)}"?[ \t]*=.*$', re.MULTILINE)
+    return re.compile(rf"^[ \t]*{re.escape(key)}[ \t]*=.*$", re.MULTILINE)
 
 
 def _with_line(text: str, key: str, line: str) -> str:

@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from millstream.shared.text_files import decode_text
 from millstream_server.cli.commands.nodes.local import service_layout as layout
 from millstream_server.cli.commands.nodes.local.service_layout import NODE_FILE, SECURITY, USER
 from millstream_server.cli.commands.security import holders
@@ -60,12 +61,12 @@ def starting_text(host: str) -> str:
             f"this server is {_host_of(config)}: to rename it, change its addresses in "
             f"{NODE_FILE}, and run the command again"
         )
-    return NODE_FILE.read_text()
+    return decode_text(NODE_FILE.read_bytes())
 
 
 def with_settings(text: str, settings: Mapping[str, str]) -> tuple[str, NodeConfig]:
     """Return the text of ``node.toml`` with these settings, and its meaning. Raises UsageError."""
-    with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", suffix=".toml") as file:
         file.write(text)
         file.flush()
         config = load_node_config(file.name, {}, settings).config

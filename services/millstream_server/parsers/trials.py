@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from millstream.shared.text.slips import query_hint
+from millstream.shared.query_quotes import query_hint
 from millstream.v1 import parser_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.topics.search_mode import reads_events

@@ -6,7 +6,7 @@ risks of a mask are therefore ``warnings``, which clients of every version show 
 
 from collections.abc import Iterator
 
-from millstream.shared.text.slips import query_hint
+from millstream.shared.query_quotes import query_hint
 from millstream.shared.wording import counted
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import Image

@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from millstream.shared.text.decoding import decode_text, with_line_feeds
-from millstream.shared.text.slips import query_hint
+from millstream.shared.query_quotes import query_hint
+from millstream.shared.text_files import decode_text
 from millstream_server.cli.commands.logs.arguments import (
     Extract,
     ExtractRegex,
@@ -147,7 +147,7 @@ def _read_sql(argument: str | None, file: str) -> str:
         raise UsageError("the SQL is missing; try millstream sql 'describe logs' --since 1h")
     try:
         if file not in ("", "-"):
-            return with_line_feeds(decode_text(Path(file).read_bytes()))
+            return decode_text(Path(file).read_bytes())
         text = sys.stdin.read() if argument is None or argument == "-" else argument
         return text.encode().decode("utf-8-sig")
     except UnicodeError:

@@ -128,8 +128,8 @@ restarts.
 An unknown environment variable that starts with `MILLSTREAM_` causes an error if it contains `__` or looks like a misspelled setting.
 Otherwise the node ignores it and logs a warning.
 
-As in Java, a backslash at the end of a line in a `.properties` file continues the line, `#` or `!` starts a comment, and quotes are
-part of the value.
+Files are UTF-8. As in Java, `#` or `!` at the start of a line in a `.properties` file starts a comment, and quotes are part of the value.
+A backslash begins an escape or continues the line, so write two backslashes for one.
 
 {table(titles, node_settings())}
 ### Settings of one listener

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 from millstream.shared.secrets import TOKEN_BYTES_MAX, TOKEN_RULE, is_token, masked
-from millstream.shared.text.secret_files import secret_in
+from millstream.shared.text_files import decode_text
 
 _log = get_logger("millstream.reach")
 
@@ -94,7 +94,7 @@ class TokenFile(CredentialSource):
             if not stat.S_ISREG(os.stat(self._path).st_mode):
                 raise InvalidConfigError(f"{name} is not a regular file")
             with open(self._path, "rb") as file:
-                token = secret_in(file.read(4 * TOKEN_BYTES_MAX), name)
+                token = decode_text(file.read(4 * TOKEN_BYTES_MAX)).strip()
         except ValueError as error:
             raise InvalidConfigError(f"{name} must contain one token, but {error}") from None
         except OSError as error:

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 
-from millstream.shared.text.slips import QUOTED_STRING
+from millstream.shared.query_quotes import QUOTED_STRING
 
 _QUOTED = re.compile(rf"(?<![^\s(=<>~]){QUOTED_STRING}")
 _EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")

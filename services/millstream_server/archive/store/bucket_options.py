@@ -10,8 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from urllib.parse import urlsplit
 
-from millstream.shared.text.decoding import decode_text, with_line_feeds
-from millstream.shared.text.reporting import check_literal_value
+from millstream.shared.text_files import decode_text
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.location import check_endpoint, check_region
 
@@ -118,7 +117,7 @@ def _parsed_file(path: str) -> configparser.RawConfigParser:
     parser = configparser.RawConfigParser(strict=False)
     try:
         with suppress(OSError), open(path, "rb") as file:
-            parser.read_string(with_line_feeds(decode_text(file.read())))
+            parser.read_string(decode_text(file.read()))
     except ValueError as error:
         problem = str(error)
     except configparser.MissingSectionHeaderError as error:
@@ -146,8 +145,6 @@ def _profile(environment: Mapping[str, str]) -> dict[str, str]:
         parser = _parsed_file(path)
         for section in filter(parser.has_section, (name, f"profile {name}")):
             profile |= {key.upper(): value for key, value in parser.items(section)}
-            for key, value in parser.items(section):
-                check_literal_value(f"{path}, {key} of [{section}]", value)
     if selected and "AWS_ACCESS_KEY_ID" not in profile:
         raise StoreError(
             StoreErrorCause.CREDENTIALS,

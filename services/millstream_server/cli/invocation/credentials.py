@@ -4,7 +4,6 @@ import getpass
 import sys
 from collections.abc import Mapping
 
-from millstream.shared.text.reporting import check_literal_value
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.properties import with_standard_names
 
@@ -21,8 +20,6 @@ _SETTINGS = ("token", "token.file", *_PASSWORD_SETTINGS)
 
 def from_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the credentials in the environment as client settings. Empty variables are unset."""
-    for name in VARIABLES:
-        check_literal_value(name, environment.get(name, ""))
     return {key: environment[name] for name, key in VARIABLES.items() if environment.get(name)}
 
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream.shared.text.reporting import FILES_LOGGER
 from millstream.shared.units import parse_duration_ms
 from millstream_server.cli.invocation import credentials, sessions
 from millstream_server.cli.invocation.failures import (
@@ -413,8 +412,8 @@ class _LogHandler(logging.Handler):
 def _set_up_sdk_log(output: Output) -> None:
     """Hide the SDK's log unless -v is set, because commands report their own errors.
 
-    Three kinds of warnings stay visible: that a node is unreachable, because the command may retry
-    for a while, that records are skipped or read again, and that a file has a probable mistake.
+    Two kinds of warnings stay visible: that a node is unreachable, because the command may retry
+    for a while, and that records are skipped or read again.
     """
     verbosity = output.verbosity
     levels = (logging.ERROR, logging.INFO, logging.DEBUG)
@@ -423,7 +422,6 @@ def _set_up_sdk_log(output: Output) -> None:
     if not output.quiet:
         for name in ("millstream.reach", "millstream.offsets"):
             logging.getLogger(name).setLevel(min(logger.level, logging.WARNING))
-    logging.getLogger(FILES_LOGGER).setLevel(logging.WARNING)
     logging.lastResort = _LogHandler(logging.WARNING)
     if verbosity and not logger.handlers:
         logger.addHandler(_LogHandler())

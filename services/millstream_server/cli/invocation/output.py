@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from typing import Any, BinaryIO, Literal, TextIO
 
 from millstream_server.runtime.text.control_characters import (
-    UNSAFE,
     visible,
     visible_json,
     visible_lines,
@@ -193,16 +192,9 @@ class Output:
         console.print(drawn)
 
     def _yaml(self, document: Any) -> None:
-        import yaml
+        from millstream_server.cli.invocation.yaml_output import yaml_text
 
-        class Dumper(yaml.SafeDumper):
-            def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> Any:
-                # YAML has JSON's escapes, but only between double quotes.
-                is_unsafe = UNSAFE.search(value)
-                return super().represent_scalar(tag, value, '"' if is_unsafe else style)
-
-        text = yaml.dump(document, Dumper=Dumper, sort_keys=False, allow_unicode=True)
-        self._document(text.removesuffix("\n"))
+        self._document(yaml_text(document).removesuffix("\n"))
 
     def _document(self, text: str) -> None:
         print(visible_json(text), file=self.stdout)

@@ -92,7 +92,10 @@ def read_properties_file(path: str, named_by: str = "") -> dict[str, str]:
         raise UsageError(f"cannot read {shown}: {error.strerror}") from None
     is_toml = path.lower().endswith(".toml")
     try:
-        settings = parse_settings(data, path, is_toml=is_toml, standard_name=standard_name)
+        # A fraction keeps its spelling, which matters in a password such as 1.10.
+        settings = parse_settings(
+            data, path, is_toml=is_toml, standard_name=standard_name, parse_float=str
+        )
     except ValueError as error:
         raise UsageError(f"{shown}: {error}") from None
     return {setting.name: _text(setting.value) for setting in settings}

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from operator import attrgetter
 
-from millstream.shared.text.slips import query_hint
+from millstream.shared.query_quotes import query_hint
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError

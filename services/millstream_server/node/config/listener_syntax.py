@@ -1,13 +1,13 @@
 """Parses the settings of listeners: lists of ``[NAME://]host:port``, and the keys of the form
 ``listener.name.NAME.SETTING``. This module does no I/O."""
 
-import difflib
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal, NamedTuple
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
+from millstream.shared.wording import similar
 from millstream_server.runtime.network.addresses import join_address, split_address
 from millstream_server.runtime.rpc.listener_policy import AuthenticationMode
 
@@ -120,7 +120,7 @@ def split_override_key(key: str) -> tuple[str, str]:
     if not key.startswith(OVERRIDE_PREFIX):
         raise ValueError(f"unknown key {key!r}")
     if setting not in OVERRIDABLE:
-        near = difflib.get_close_matches(setting, OVERRIDABLE, n=1, cutoff=0.8)
+        near = similar(setting, OVERRIDABLE, similarity=0.8)
         advice = f"a listener can override only {', '.join(OVERRIDABLE)}"
         if near:
             advice = f"did you mean {override_key(name, near[0])!r}?"

@@ -1,7 +1,6 @@
 """Loads the configuration: flags override the environment, which overrides the file, which
 overrides the defaults."""
 
-import difflib
 import os.path
 from collections.abc import Mapping
 from typing import Any
@@ -9,8 +8,8 @@ from typing import Any
 from msgspec import Struct
 from pydantic import ValidationError
 
-from millstream.shared.text.reporting import check_literal_value, warn_once
 from millstream.shared.units import unit_of
+from millstream.shared.wording import similar
 from millstream_server.node.config.listener_syntax import (
     OVERRIDE_PREFIX,
     override_key_of_variable,
@@ -18,7 +17,11 @@ from millstream_server.node.config.listener_syntax import (
 )
 from millstream_server.node.config.model import NodeConfig
 from millstream_server.node.config.service_links import is_service_link
-from millstream_server.runtime.text.settings_files import Setting, parse_settings
+from millstream_server.runtime.text.settings_files import (
+    Setting,
+    parse_settings,
+    warn_about_duplicate,
+)
 
 ENVIRONMENT_PREFIX = "MILLSTREAM_"
 RESTORE_FILE = "restore.toml"
@@ -98,7 +101,7 @@ def merge_sources(
     file_path: str | None, environment: Mapping[str, str], flags: Mapping[str, Any]
 ) -> tuple[dict[str, Any], dict[str, str], tuple[str, ...], dict[str, str]]:
     """Return the values without validating them, their origins, the ignored variables, and the
-    origins for errors, which include the line of a file. Raises ConfigError."""
+    origins for errors, which include the line of a property. Raises ConfigError."""
     values: dict[str, Any] = {}
     origins: dict[str, str] = {}
     places: dict[str, str] = {}
@@ -155,9 +158,8 @@ def _read_environment(environment: Mapping[str, str]) -> tuple[dict[str, str], t
         # Both MILLSTREAM_NODE__ID and MILLSTREAM_NODE_ID name node.id.
         key = keys.get(bare.replace("__", "_")) or override_key_of_variable(bare)
         if key is not None:
-            check_literal_value(name, value)
             if values.get(key, value) != value:
-                warn_once(name, f"another variable also sets {key}, and only this value applies")
+                warn_about_duplicate(name, key)
             values[key] = value
         elif is_service_link(name, value):
             continue
@@ -173,7 +175,7 @@ def _dotted_name(bare: str) -> str:
 
 
 def _nearest(key: str) -> str:
-    near = difflib.get_close_matches(key, known_keys(), n=1)
+    near = similar(key, known_keys())
     return f"; did you mean {near[0]!r}?" if near else ""
 
 

@@ -4,7 +4,7 @@ the configuration can reveal a secret."""
 import hmac
 import secrets
 
-from millstream.shared.text.secret_files import secret_in
+from millstream.shared.text_files import decode_text
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.files.data_folder import DataFolderError
 from millstream_server.runtime.network.node_secret import NodeSecret
@@ -39,26 +39,28 @@ def decoy_key(config: NodeConfig) -> bytes:
         if listener.has_tls and listener.ports
     ]
     if config.cluster_secret_file:
-        secret = _read("cluster.secret.file", config.cluster_secret_file)
+        secret = _read("cluster.secret.file", config.cluster_secret_file).encode()
     elif key_files:
-        secret = _text("tls.key.file", key_files[0])
+        secret = _content("tls.key.file", key_files[0]).strip()
     else:
-        secret = secrets.token_hex()
-    return hmac.digest(secret.encode(), b"millstream decoy credentials", "sha256")
+        secret = secrets.token_bytes()
+    return hmac.digest(secret, b"millstream decoy credentials", "sha256")
 
 
-def _text(key: str, path: str) -> str:
+def _content(key: str, path: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            return secret_in(file.read(), f"{key} {path}")
-    except ValueError as error:
-        raise DataFolderError(f"cannot read {key} {path}: {error}") from None
+            return file.read()
     except OSError as error:
         raise DataFolderError(f"cannot read {key} {path}: {error.strerror}") from None
 
 
 def _read(key: str, path: str) -> str:
-    secret = _text(key, path)
+    content = _content(key, path)
+    try:
+        secret = decode_text(content).strip()
+    except ValueError as error:
+        raise DataFolderError(f"cannot read {key} {path}: {error}") from None
     if (
         len(secret) < _LENGTH_MIN
         or not (secret.isascii() and secret.isprintable())

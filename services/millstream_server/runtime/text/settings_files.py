@@ -1,28 +1,25 @@
-"""Parses the settings of a node or a client, from TOML or from a ``.properties`` file."""
+"""Parses the settings of a node or a client, from TOML or from a ``.properties`` file.
 
+No message quotes a value or an invalid line, because it may be a secret.
+"""
+
+import logging
 import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 from typing import Any, NamedTuple
 
-from millstream.shared.text.decoding import decode_text, with_line_feeds
-from millstream.shared.text.reporting import warn_once
-from millstream.shared.text.slips import (
-    escape_slip,
-    line_slip,
-    pasted_value_slip,
-)
-from millstream_server.runtime.text.properties import parse_properties
+from millstream.shared.text_files import decode_text
 
-_TOML_KEY = r"""[\w.\-"' \t]++"""
-_TOML_LINE = re.compile(rf"\s*+(?:\[({_TOML_KEY})\]|({_TOML_KEY})=\s*+([^\s#]*+))")
-_CLOCK_TIME = re.compile(r"\d+:\d\d")
-_LEADING_ZERO = re.compile(r"[-+]?0\d")
-_TEXT_ENDINGS = (".id", ".rack", "username", "password", "token")
+_log = logging.getLogger(__name__)
+# To Java, every line is a setting. Here, a space is a separator only after a dotted name.
+_NAMED_VALUE = re.compile(r"\s*+(?:[\w.-]++\s*+[=:]|[\w-]++\.[\w.-]++[ \t]++\S)", re.ASCII)
+_ESCAPE = re.compile(r"\\(?:[\\:=#! \"'tnrf\n]|u[0-9a-fA-F]{4}|\Z)")
 
 
 class Setting(NamedTuple):
-    """A setting of a file. ``place`` names the file and the line."""
+    """A setting of a file. ``place`` names the file, and the line of a property."""
 
     name: str
     value: Any
@@ -30,94 +27,70 @@ class Setting(NamedTuple):
 
 
 def parse_settings(
-    data: bytes, source: str, *, is_toml: bool, standard_name: Callable[[str], str] = str
+    data: bytes,
+    source: str,
+    *,
+    is_toml: bool,
+    standard_name: Callable[[str], str] = str,
+    parse_float: Callable[[str], object] = float,
 ) -> list[Setting]:
-    """Return the settings of a file, and warn about probable mistakes. Of several settings with the
-    same ``standard_name``, the last one applies. Raises ValueError."""
+    """Return the settings of a file. Of several settings with the same ``standard_name``, the last
+    one applies, as in Kafka. Raises ValueError."""
+    text = decode_text(data)
     if is_toml:
-        found = list(_toml_settings(with_line_feeds(decode_text(data))))
+        settings = [Setting(*pair, source) for pair in _flatten(_toml_table(text, parse_float))]
     else:
-        found = list(parse_properties(decode_text(data, fallback="latin-1")))
-    settings = []
-    earlier: dict[str, tuple[int, Any]] = {}
-    for line, name, value, slip in found:
-        place = f"{source}, line {line}" if line else source
-        settings.append(Setting(name, value, place))
-        if slip:
-            warn_once(place, f"the value has {slip}")
-        first_line, first_value = earlier.get(standard_name(name), (line, value))
-        if first_value != value:
-            where = f" in line {first_line}" if first_line and first_line != line else ""
-            warn_once(place, f"{name} is also set{where}, and only this value applies")
-        earlier[standard_name(name)] = line, value
+        settings = list(_properties(text, source))
+    values: dict[str, Any] = {}
+    for name, value, place in settings:
+        if values.get(standard_name(name), value) != value:
+            warn_about_duplicate(place, name)
+        values[standard_name(name)] = value
     return settings
 
 
-def _toml_settings(text: str) -> Iterator[tuple[int, str, Any, str | None]]:
-    """Yield each setting as ``parse_properties`` does. The line is 0 inside an inline table."""
+@cache  # A command may read its settings several times.
+def warn_about_duplicate(place: str, name: str) -> None:
+    """Warn that the value at a place replaces an earlier value of the same setting."""
+    _log.warning("warning: %s: %s is set more than once, and the last value applies", place, name)
+
+
+def _toml_table(text: str, parse_float: Callable[[str], object]) -> dict[str, Any]:
     try:
-        table = tomllib.loads(text)
+        return tomllib.loads(text, parse_float=parse_float)
     except tomllib.TOMLDecodeError as error:
-        raise ValueError(_toml_problem(text, error)) from None
-    written = _toml_lines(text)
-    for path, value in _flatten(table, ()):
-        name = ".".join(path)
-        line, typed = written.get(path, (0, ""))
-        yield line, name, value, _toml_slip(name, value, typed)
+        raise ValueError(
+            f"{error}. In TOML, each key appears once, a text such as '30d' needs straight quotes, "
+            "a number has no leading zero, and a switch is true or false. For key=value lines, the "
+            "file's name must end in .properties"
+        ) from None
 
 
-def _flatten(
-    table: Mapping[str, Any], prefix: tuple[str, ...]
-) -> Iterator[tuple[tuple[str, ...], Any]]:
+def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
     for name, value in table.items():
         if isinstance(value, Mapping):
-            yield from _flatten(value, (*prefix, name))
+            yield from _flatten(value, f"{prefix}{name}.")
         else:
-            yield (*prefix, name), value
+            yield prefix + name, value
 
 
-def _toml_lines(text: str) -> dict[tuple[str, ...], tuple[int, str]]:
-    """Return the line of each key and the first word of its value, which tomllib does not keep."""
-    written = {}
-    table: tuple[str, ...] = ()
-    for number, line in enumerate(text.split("\n"), 1):
-        if found := _TOML_LINE.match(line):
-            parts = re.findall(r""""([^"]*)"|'([^']*)'|([\w-]+)""", found[1] or found[2])
-            path = tuple(map("".join, parts))
-            if found[1]:
-                table = path
-            else:
-                written[(*table, *path)] = number, found[3]
-    return written
+def _properties(text: str, source: str) -> Iterator[Setting]:
+    import javaproperties  # It imports urllib and XML, which would slow down every start.
+
+    line = 1
+    try:
+        for element in javaproperties.parse(text):
+            if isinstance(element, javaproperties.KeyValue):
+                if not _NAMED_VALUE.match(element.source):
+                    raise ValueError(f"line {line} is not key=value, or a comment with #")
+                # Java drops such a backslash, which would change a password or a regex unnoticed.
+                if "\\" in _ESCAPE.sub("", element.source):
+                    raise ValueError(_backslash_problem(line))
+                yield Setting(element.key, element.value.strip(), f"{source}, line {line}")
+            line += element.source.count("\n")
+    except javaproperties.InvalidUEscapeError:
+        raise ValueError(_backslash_problem(line)) from None
 
 
-def _toml_slip(name: str, value: object, typed: str) -> str | None:
-    if isinstance(value, str):
-        is_escaped = typed.startswith('"') and not typed.startswith('"""')
-        return pasted_value_slip(value) or (escape_slip(value) if is_escaped else None)
-    is_respelled = typed and isinstance(value, int | float) and typed != str(value).lower()
-    if is_respelled and name.replace("_", ".").endswith(_TEXT_ENDINGS):
-        return "no quotes, so it is read as a number and loses its spelling; put it in quotes"
-    return None
-
-
-def _toml_problem(text: str, error: tomllib.TOMLDecodeError) -> str:
-    """Add the cause to an error of tomllib, which reports only what it expected."""
-    lines = text.rstrip().split("\n")
-    position = re.search(r"at line (\d+)", str(error))
-    number = min(int(position[1]), len(lines)) if position else len(lines)
-    line = lines[number - 1]
-    name, equals, value = map(str.strip, line.partition("="))
-    if str(error).startswith("Cannot overwrite a value"):
-        subject = name if equals else "a setting"
-        return f"{subject} is set a second time in line {number}; remove one of the two lines"
-    if slip := line_slip(line, value):
-        return f"line {number} has {slip}"
-    if _LEADING_ZERO.match(value) and not _CLOCK_TIME.match(value):
-        return f"line {number} has a number with a leading zero; remove it, or quote the value"
-    if value.startswith('"') and "\\" in value:
-        return f"line {number} has a backslash between double quotes; use single quotes"
-    return (
-        f'{error}; in TOML, a text such as "30d" needs quotes, and a switch is true or false; for '
-        "key=value lines, the file's name must end in .properties"
-    ).replace("(at end of document", f"(at line {number}")
+def _backslash_problem(line: int) -> str:
+    return f"line {line} has a backslash that begins no escape; write two backslashes for one"

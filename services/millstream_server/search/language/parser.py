@@ -27,7 +27,7 @@ import re
 from functools import lru_cache
 from typing import NamedTuple
 
-from millstream.shared.text.slips import QUOTED_STRING, query_hint
+from millstream.shared.query_quotes import QUOTED_STRING, query_hint
 from millstream_server.logs.derived_fields.extractions import (
     EXTRACTIONS_MAX,
     Extraction,

@@ -95,7 +95,9 @@ def test_serve_imports_no_other_command_and_no_client(tmp_path):
     assert subjects(modules) == {"nodes", "security"}
     assert "millstream_server.storage" in modules
     assert not modules & {
-        "yaml",
+        "javaproperties",
+        "ruamel.yaml",
+        "tomlkit",
         "typer.rich_utils",
         "millstream._admin.sync_admin",
         "millstream._consumer.sync_consumer",
@@ -145,7 +147,9 @@ def test_a_client_command_imports_no_other_command_and_no_server(arguments, modu
     assert "grpc" in modules
     assert not modules & {
         "rich",
-        "yaml",
+        "javaproperties",
+        "ruamel.yaml",
+        "tomlkit",
         "structlog",
         "millstream._consumer.sync_consumer",
         "millstream_raft",

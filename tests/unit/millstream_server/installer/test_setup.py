@@ -61,9 +61,27 @@ def test_changing_settings_keeps_comments_and_tables():
     }
 
 
-def test_a_setting_in_a_table_is_not_defined_twice():
+@pytest.mark.parametrize(
+    "text",
+    [
+        "[log.retention]\nms = 1  # Ours\n",
+        '"log.retention.ms" = 1\n',
+        "log.level = 'info'\nnode.id = 3\nlog.retention.ms = 1\nlog.retention.bytes = 4\n",
+        "[log]\n'retention.ms' = 1\n",
+    ],
+)
+def test_a_setting_is_changed_where_it_is_defined(text):
+    assert with_toml_settings(text, {"log.retention.ms": "2"}) == text.replace("1", '"2"')
+
+
+def test_new_settings_are_dotted_keys_in_their_order():
+    changed = with_toml_settings("# Ours\n", {"a.b.c": "1", "d": "2", "a.b.e": "3"})
+    assert changed == '# Ours\na.b.c = "1"\nd = "2"\na.b.e = "3"\n'
+
+
+def test_a_new_setting_that_conflicts_with_a_table_is_rejected():
     with pytest.raises(CommandError, match="edit the file yourself"):
-        with_toml_settings("[log.retention]\nms = 1\n", {"log.retention.ms": "2"})
+        with_toml_settings("[log.retention]\nbytes = 1\n", {"log.retention.ms": "2"})
 
 
 def test_variables_are_escaped_and_others_are_kept():

@@ -2,11 +2,12 @@
 
 import pytest
 
-from millstream_server.runtime.text.properties import parse_properties
+from millstream_server.cli.commands.security.files import write_properties
+from millstream_server.runtime.text.settings_files import parse_settings
 
 
 def values_in(text):
-    return {name: value for _, name, value, _ in parse_properties(text)}
+    return {name: value for name, value, _ in parse_settings(text.encode(), "f", is_toml=False)}
 
 
 def test_properties_files_as_kafka_reads_them():
@@ -30,7 +31,7 @@ def test_a_line_without_a_key_is_named():
         ("  ! old\\\r\nacks=all", {"acks": "all"}),
         ("a=1,\\\n   2,\\\n\t3\nb=4", {"a": "1,2,3", "b": "4"}),
         ("a=1\\\n# 2\nb=3", {"a": "1# 2", "b": "3"}),
-        ("a=x\\\\\nb=y", {"a": "x\\\\", "b": "y"}),
+        ("a=x\\\\\nb=y", {"a": "x\\", "b": "y"}),
         ("a=x\\\n\nb=y", {"a": "x", "b": "y"}),
         ("a=x\rb=y", {"a": "x", "b": "y"}),
         ("a=x\\", {"a": "x"}),
@@ -44,3 +45,12 @@ def test_comments_end_with_their_line_and_others_may_go_on(text: str, read: dict
 @pytest.mark.parametrize("line", ["a.b host:1", "a.b\thost:1", "a.b = host\\:1", "a.b:host:1"])
 def test_every_separator_of_java_is_read(line):
     assert values_in(line) == {"a.b": "host:1"}
+
+
+def test_the_escapes_of_java_are_read():
+    assert values_in(r"a=\u00e9\\d\n\#\ x ") == {"a": "é\\d\n# x"}
+
+
+def test_a_written_value_with_a_backslash_is_read_back(tmp_path):
+    write_properties(tmp_path / "f", {"a": r"/my\data"})
+    assert values_in((tmp_path / "f").read_text()) == {"a": r"/my\data"}

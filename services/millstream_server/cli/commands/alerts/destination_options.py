@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream.shared.text.decoding import decode_text, with_line_feeds
-from millstream.shared.text.secret_files import secret_in
+from millstream.shared.text_files import decode_text
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.invocation.failures import UsageError
@@ -179,7 +178,7 @@ def read_secret(path: Path) -> str:
     if any(part.lower() in ("http:", "https:", "smtp:", "smtps:") for part in path.parts):
         raise UsageError("a URL was given in place of the file that holds it")
     try:
-        return secret_in(path.read_bytes(), str(path))
+        return decode_text(path.read_bytes()).strip()
     except ValueError as error:
         raise UsageError(f"{path}: {error}") from None
 
@@ -187,6 +186,6 @@ def read_secret(path: Path) -> str:
 def read_body(path: Path) -> str:
     """Return the template in a file, without its last line break. Raises OSError or UsageError."""
     try:
-        return with_line_feeds(decode_text(path.read_bytes())).removesuffix("\n")
+        return decode_text(path.read_bytes()).removesuffix("\n")
     except ValueError as error:
-        raise UsageError(f"{path} is not UTF-8 text: {error}") from None
+        raise UsageError(f"{path}: {error}") from None

@@ -24,12 +24,9 @@ from millstream_server.cli.commands.alerts.options import (
 from millstream_server.cli.invocation.durations import duration_ms, duration_or_zero_ms
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping
-from millstream_server.cli.invocation.yaml_scalars import Label, Query
 from millstream_server.logs.parsers.definitions.block_text import without_final_breaks
 
 _Names = str | tuple[str, ...]
-#: YAML reads a zero without a unit as a number.
-_Duration = str | int
 _WITHIN = "5m"
 _KINDS_WITH_WITHIN = ("threshold", "silence", "new_pattern", "dead_letters")
 
@@ -88,9 +85,10 @@ class DeclaredRule(YamlMapping, frozen=True):
 
     name: str
     topics: _Names = ()
-    query: Query = ""
+    query: str = ""
     stats: str = ""
-    above: int | float | Decimal | None = None
+    # It is read as a text, because a float would lose digits.
+    above: str | int | float | None = None
     silence: bool = False
     new_pattern: bool = False
     lag: str | None = None
@@ -103,11 +101,11 @@ class DeclaredRule(YamlMapping, frozen=True):
     within: str = _WITHIN
     by: _Names = ()
     baseline: str = ""
-    fire_after: _Duration = field(default=0, name="for")
-    keep_firing: _Duration = 0
-    remind: _Duration = 0
+    fire_after: str = field(default="0", name="for")
+    keep_firing: str = "0"
+    remind: str = "0"
     to: _Names = ()
-    labels: dict[str, Label] = field(default_factory=dict)
+    labels: dict[str, str] = field(default_factory=dict)
     description: str = ""
     extract: str | tuple[str, ...] = ()
     extract_regex: str | tuple[str, ...] = ()
@@ -117,6 +115,7 @@ class DeclaredRule(YamlMapping, frozen=True):
         """Return the declaration that resolves to a rule."""
         number = Decimal(str(rule.above or 0))
         above = int(number) if number == int(number) else rule.above
+        threshold = str(above) if isinstance(above, Decimal) else above
         window = exact_duration(rule.window_ms)
         watched = rule.kind.replace("_", "-")
         return cls(
@@ -124,7 +123,7 @@ class DeclaredRule(YamlMapping, frozen=True):
             tuple(rule.topics),
             rule.query,
             stats=rule.statistic,
-            above=above if rule.kind == "threshold" else None,
+            above=threshold if rule.kind == "threshold" else None,
             silence=rule.kind == "silence",
             new_pattern=rule.kind == "new_pattern",
             lag=window if rule.kind == "lag" else None,
@@ -137,9 +136,9 @@ class DeclaredRule(YamlMapping, frozen=True):
             within=window if rule.kind in _KINDS_WITH_WITHIN else _WITHIN,
             by=tuple(rule.group_by),
             baseline=exact_duration(rule.baseline_ms) if rule.baseline_ms else "",
-            fire_after=exact_duration(rule.for_ms) if rule.for_ms else 0,
-            keep_firing=exact_duration(rule.keep_firing_ms) if rule.keep_firing_ms else 0,
-            remind=exact_duration(rule.remind_ms) if rule.remind_ms else 0,
+            fire_after=exact_duration(rule.for_ms) if rule.for_ms else "0",
+            keep_firing=exact_duration(rule.keep_firing_ms) if rule.keep_firing_ms else "0",
+            remind=exact_duration(rule.remind_ms) if rule.remind_ms else "0",
             to=tuple(rule.destinations),
             labels=dict(rule.labels),
             description=rule.description,
@@ -149,7 +148,7 @@ class DeclaredRule(YamlMapping, frozen=True):
         """Return the rule. Raises UsageError."""
         named, kinds = f"rule {self.name}", kinds_of(self.above, self.silence, self.new_pattern)
         conditions = [
-            *({"kind": kind, "above": self.above} for kind in kinds),
+            *({"kind": kind, "above": self._threshold()} for kind in kinds),
             *observing_conditions(self.lag, self.backlog, self.retention, self.watch, f"{named}: "),
         ]
         if len(conditions) != 1:
@@ -174,18 +173,26 @@ class DeclaredRule(YamlMapping, frozen=True):
             statistic=self.stats,
             group_by=listed_names(self.by),
             baseline_ms=duration_ms(f"{named}: baseline", self.baseline) if self.baseline else None,
-            for_ms=duration_or_zero_ms(f"{named}: for", str(self.fire_after)),
-            keep_firing_ms=duration_or_zero_ms(f"{named}: keepFiring", str(self.keep_firing)),
-            remind_ms=duration_or_zero_ms(f"{named}: remind", str(self.remind)),
+            for_ms=duration_or_zero_ms(f"{named}: for", self.fire_after),
+            keep_firing_ms=duration_or_zero_ms(f"{named}: keepFiring", self.keep_firing),
+            remind_ms=duration_or_zero_ms(f"{named}: remind", self.remind),
             destinations=split(self.to),
-            labels={
-                name: value if isinstance(value, str) else str(value).lower()
-                for name, value in self.labels.items()
-            },
+            labels=self.labels,
             description=self.description,
             extract=self.extract,
             extract_regex=self.extract_regex,
         )
+
+    def _threshold(self) -> Decimal | None:
+        if self.above is None:
+            return None
+        try:
+            float(self.above)  # Unlike Decimal, this rejects sNaN.
+            return Decimal(str(self.above))
+        except ValueError, ArithmeticError:
+            raise UsageError(
+                f"rule {self.name}: above must be a number such as 1500 or 0.5, without a unit"
+            ) from None
 
 
 class RuleFile(YamlMapping, frozen=True):

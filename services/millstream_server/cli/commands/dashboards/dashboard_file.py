@@ -7,7 +7,6 @@ from msgspec import Meta
 from millstream import Dashboard, DashboardPanel
 from millstream_server.cli.commands.alerts.rule_file import listed_names
 from millstream_server.cli.invocation.yaml_file import YamlMapping
-from millstream_server.cli.invocation.yaml_scalars import Query
 
 _Names = str | tuple[str, ...]
 
@@ -18,7 +17,7 @@ class DeclaredPanel(YamlMapping, frozen=True):
     title: str
     kind: str
     topics: _Names = ""
-    query: Query = ""
+    query: str = ""
     stats: str = ""
     by: _Names = ""
     top: Annotated[int, Meta(ge=0, lt=2**31)] = 0
@@ -66,7 +65,7 @@ class DeclaredDashboard(YamlMapping, frozen=True):
 
     name: str
     since: str = ""
-    filter: Query = ""
+    filter: str = ""
     panels: tuple[DeclaredPanel, ...] = ()
 
     @classmethod

@@ -22,7 +22,6 @@ from millstream_server.cli.commands.security.resources import (
 )
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping, parse_yaml
-from millstream_server.cli.invocation.yaml_scalars import NumberLabel, Query
 
 _Count = Annotated[int, Meta(ge=1, lt=2**31)]
 
@@ -33,13 +32,13 @@ class DeclaredTopic(YamlMapping, frozen=True):
     name: str
     partitions: _Count = 0
     replication_factor: _Count = 0
-    settings: dict[str, str | bool | int | float] = field(default_factory=dict)
+    settings: dict[str, str] = field(default_factory=dict)
 
     def missing_settings(self, existing: TopicInfo | None) -> dict[str, str]:
         """Return the declared values that the topic does not have yet."""
         current = existing.configs if existing else {}
         texts = {
-            key: without_unit(key, value) if isinstance(value, str) else str(value).lower()
+            key: value.lower() if value.lower() in ("true", "false") else without_unit(key, value)
             for key, value in self.settings.items()
         }
         return {key: text for key, text in texts.items() if current.get(key) != text}
@@ -103,7 +102,7 @@ class DeclaredParser(YamlMapping, frozen=True):
 
     name: str
     topics: str | tuple[str, ...] = ()
-    where: Query = ""
+    where: str = ""
     pattern: str = ""
     regex: str = ""
     nginx: str = ""
@@ -111,7 +110,7 @@ class DeclaredParser(YamlMapping, frozen=True):
     logback: str = ""
     time_layout: str = ""
     timezone: str = ""
-    levels: dict[NumberLabel, str] = field(default_factory=dict)
+    levels: dict[str, str] = field(default_factory=dict)
 
     def resolved(self) -> Parser:
         """Return the parser."""
@@ -126,7 +125,7 @@ class DeclaredParser(YamlMapping, frozen=True):
             logback=self.logback,
             time_layout=self.time_layout,
             time_zone=self.timezone,
-            levels={str(name): level for name, level in self.levels.items()},
+            levels=self.levels,
         )
 
 
@@ -135,21 +134,26 @@ class DeclaredPolicy(YamlMapping, frozen=True):
 
     name: str
     topics: str | tuple[str, ...]
-    where: Query = ""
+    where: str = ""
     mask: str | tuple[str, ...] = ()
     fields: str | tuple[str, ...] = ()
     regexes: str | tuple[str, ...] = ()
     hash: bool = False
     pass_binary: bool = False
     drop: bool = False
-    # A number is accepted only to explain that it needs a percent sign.
-    sample: str | float | None = None
+    sample: str | None = None
 
     def resolved(self) -> Policy:
         """Return the policy. Raises UsageError."""
+        # The mask would be valid, and would hide nothing.
+        if "\b" in "".join(self.regexes):
+            raise UsageError(
+                f"a regex of the policy {self.name} has a backspace, which is what \\b means "
+                "between double quotes; use single quotes"
+            )
         kept_share = None
         if self.sample is not None:
-            kept_share = kept_share_of(str(self.sample), f"the sample of the policy {self.name}")
+            kept_share = kept_share_of(self.sample, f"the sample of the policy {self.name}")
         return Policy(
             self.name,
             split(self.topics),
@@ -209,7 +213,7 @@ def _check_compacted_topics(declaration: Declaration, source: str) -> None:
     compacted = {
         topic.name
         for topic in declaration.topics
-        if "compact" in str(topic.settings.get("cleanup.policy"))
+        if "compact" in topic.settings.get("cleanup.policy", "")
     }
     for policy in declaration.policies:
         if named := compacted.intersection(split(policy.topics)):

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from millstream.shared.text.decoding import decode_text
+from millstream.shared.text_files import decode_text
 from millstream.shared.units import parse_duration_ms
 from millstream.shared.units.times import parse_timestamp_ms
 from millstream_server.cli.admin import gateway
@@ -222,9 +222,7 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
         if name == "by_duration":
             return ResetTarget("time", now - parse_duration_ms(given[name]))
         if name == "from_file":
-            # Excel saves CSV in the system's code page. Topic names and numbers are ASCII, so they
-            # are read correctly even if that is not Windows-1252.
-            text = decode_text(given[name].read_bytes(), fallback="cp1252")
+            text = decode_text(given[name].read_bytes())
             found = parse_offsets(text, group, str(given[name]))
             return ResetTarget("listed", offsets=found.offsets, notes=found.notes)
     except (OSError, ValueError) as error:

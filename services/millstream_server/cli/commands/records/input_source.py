@@ -1,5 +1,6 @@
 """The file or pipe from which ``produce`` reads."""
 
+import codecs
 import io
 import os
 import select
@@ -8,9 +9,15 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any, BinaryIO
 
-from millstream.shared.text.decoding import MARK_BYTES_MAX, marked_encoding
-
 _WAIT_S = 0.25
+# The UTF-32 marks come before the UTF-16 marks, because they begin with the same bytes.
+_MARKS = (
+    (codecs.BOM_UTF8, "utf-8"),
+    (codecs.BOM_UTF32_LE, "utf-32-le"),
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
 
 
 class InputSource(io.RawIOBase):
@@ -77,8 +84,8 @@ class TextInput:
     def __init__(self, file: BinaryIO, *, raw: bool) -> None:
         """With ``raw``, the input is never converted."""
         self._file = file
-        head = b"" if raw else file.peek(MARK_BYTES_MAX)  # type: ignore[attr-defined]
-        found = marked_encoding(head)
+        head = b"" if raw else file.peek(len(codecs.BOM_UTF32))  # type: ignore[attr-defined]
+        found = next(((name, len(mark)) for mark, name in _MARKS if head.startswith(mark)), None)
         # A note for the user about the conversion; empty if the input is unchanged.
         self.note = ""
         self._encoding = ""

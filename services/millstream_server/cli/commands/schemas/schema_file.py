@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from millstream.shared.text.decoding import decode_text, with_line_feeds
+from millstream.shared.text_files import decode_text
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 
 _TYPES = ("AVRO", "PROTOBUF", "JSON")
@@ -28,7 +28,7 @@ def read_schema(path: str, given_type: str = "") -> tuple[str, str]:
     source = "stdin" if path == "-" else path
     content = sys.stdin.buffer.read() if path == "-" else Path(path).read_bytes()
     try:
-        text = with_line_feeds(decode_text(content))
+        text = decode_text(content)
         if not text.strip():
             raise ValueError("it is empty")
         return text, given_type.upper() or _type_of(text, Path(path).suffix.lower())

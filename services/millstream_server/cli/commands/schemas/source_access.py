@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from millstream.shared.text.secret_files import secret_in
+from millstream.shared.text_files import decode_text
 from millstream_server.cli.commands.schemas.source_registry import SourceRegistry
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.network.http_client import tls_context
@@ -59,7 +59,7 @@ def _split(url: str) -> tuple[str, str]:
 
 def _secret(path: str) -> str:
     try:
-        secret = secret_in(Path(path).read_bytes(), path)
+        secret = decode_text(Path(path).read_bytes()).strip()
     except ValueError as error:
         raise UsageError(f"cannot read {path}: {error}") from None
     if not secret or not secret.isprintable():

@@ -27,7 +27,8 @@ def write_file(
 
 def write_properties(path: Path, settings: Mapping[str, str]) -> None:
     """Write a ``.properties`` file."""
-    text = "".join(f"{key}={value}\n" for key, value in settings.items())
+    # The library's writer also escapes colons, and programs such as kcat do not know escapes.
+    text = "".join(f"{key}={value}\n" for key, value in settings.items()).replace("\\", "\\\\")
     write_file(path, text.encode())
 
 

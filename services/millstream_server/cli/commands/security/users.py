@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from millstream.shared.text.decoding import decode_text
-from millstream.shared.text.reporting import check_literal_value
+from millstream.shared.text_files import decode_text
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
@@ -138,14 +137,13 @@ def obtain_password(path: str | None, generate: bool) -> str:
 
 def _single_line(data: bytes, source: str) -> str:
     try:
-        password = decode_text(data).rstrip("\r\n")
+        password = decode_text(data).rstrip("\n")
     except ValueError:
         raise UsageError(f"the password in {source} is not UTF-8") from None
     if not password:
         raise UsageError(f"{source} contains no password: provide one, or pass --generate")
-    if "\n" in password or "\r" in password:
+    if "\n" in password:
         raise UsageError(f"{source} has several lines, but must contain only the password")
     if problem := password_problem(password):
         raise UsageError(f"{source}: {problem}")
-    check_literal_value(source, password)
     return password

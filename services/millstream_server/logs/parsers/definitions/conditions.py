@@ -9,7 +9,7 @@ import re
 from itertools import chain, product
 from math import prod
 
-from millstream.shared.text.slips import QUOTED_STRING, query_hint
+from millstream.shared.query_quotes import QUOTED_STRING, query_hint
 from millstream_server.logs.formats.folding import fold
 from millstream_server.logs.formats.level_names import is_level_field
 from millstream_server.logs.parsers.definitions.errors import FormatError, error_at

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from millstream.shared.text.slips import CURLY_QUOTES
+from millstream.shared.query_quotes import CURLY_QUOTES
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.regexes import REGEXES_MAX, regex_for
 from millstream_server.search.logql.strings import unquote

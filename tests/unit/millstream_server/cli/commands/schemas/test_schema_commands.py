@@ -98,10 +98,10 @@ def test_check_has_an_exit_code_for_each_outcome_and_changes_nothing(
     ("topic", "content", "kind"),
     [
         ("bom", ("\ufeff" + json.dumps(order(), indent=1)).replace("\n", "\r\n"), "AVRO"),
-        ("utf16", MONEY.replace("\n", "\r\n").encode("utf-16"), "PROTOBUF"),
+        ("crlf", MONEY.replace("\n", "\r\n").encode(), "PROTOBUF"),
         ("json", {"type": "array", "items": {"type": "object"}}, "JSON"),
     ],
-    ids=["bom", "utf16", "json"],
+    ids=["bom", "crlf", "json"],
 )
 def test_the_content_of_a_file_decides_its_type(run, save, topic, content, kind):
     save("schema.txt", content)
