@@ -8,7 +8,8 @@ from msgspec import Raw
 from msgspec.json import encode
 
 from millstream.record.schema_ids import Framed
-from millstream.shared.avro import writer_schema
+from millstream.shared.avro.reading import datum_reader
+from millstream.shared.avro.schemas import parse
 from millstream_server.schemas.decoding.avro_growth import growth_of
 from millstream_server.schemas.decoding.avro_values import converter
 from millstream_server.schemas.decoding.limits import OBJECTS_MAX, Allowance
@@ -23,8 +24,8 @@ class AvroText:
 
     def __init__(self, source: SchemaSource) -> None:
         """Raises ValueError."""
-        root = writer_schema.parse(source.text, [each.text for each in source.dependencies])
-        self._read = writer_schema.datum_reader(root)
+        root = parse(source.text, [each.text for each in source.dependencies])
+        self._read = datum_reader(root)
         self._convert = converter(root, {})
         self._objects, self._text_bytes = growth_of(root)
 

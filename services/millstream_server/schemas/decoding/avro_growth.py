@@ -7,7 +7,8 @@ unit with the highest cost for each of its bytes bounds the cost of the payload.
 
 from typing import NamedTuple
 
-from millstream.shared.avro.writer_schema import Node, is_tagged
+from millstream.shared.avro.reading import is_tagged
+from millstream.shared.avro.schemas import Node
 from millstream_server.schemas.decoding.scalars import PLAIN_SCALE_MAX, SCALAR_BYTES_MAX
 
 # The text of a control character.

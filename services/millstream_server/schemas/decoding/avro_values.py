@@ -10,7 +10,8 @@ from millstream.shared.avro.logical_types import (
     TIMES_OF_DAY,
     logical_type,
 )
-from millstream.shared.avro.writer_schema import Node, datum_reader, is_tagged
+from millstream.shared.avro.reading import datum_reader, is_tagged
+from millstream.shared.avro.schemas import Node
 from millstream_server.schemas.decoding import scalars
 
 #: Converts a value, and may modify it. None stands for a value that needs no conversion.

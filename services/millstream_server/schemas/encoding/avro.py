@@ -1,16 +1,11 @@
-"""Encodes ordinary JSON with an Avro schema.
+"""Encodes ordinary JSON with an Avro schema. It checks each value, and chooses each branch."""
 
-fastavro writes the bytes. Left to itself, it would drop unknown fields, round times and guess the
-branch of a union, so this module checks each value first, and names each branch.
-"""
-
-import io
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
-import fastavro
-
+from millstream.shared.avro.schemas import Node, full_name, unique_name
+from millstream.shared.avro.writing import datum_writer
 from millstream_server.schemas.encoding.avro_scalars import scalar_of
 from millstream_server.schemas.encoding.json_values import (
     EncodingError,
@@ -19,10 +14,9 @@ from millstream_server.schemas.encoding.json_values import (
     shown,
     unknown_field,
 )
-from millstream_server.schemas.formats.avro_schema.defaults import branch_name
 from millstream_server.schemas.formats.avro_schema.linking import link
 from millstream_server.schemas.formats.json_text import shorten
-from millstream_server.schemas.formats.model import SchemaSource
+from millstream_server.schemas.formats.model import InvalidSchemaError, SchemaSource
 
 # Of the branches that accept a value, the lowest rank wins, and then the first. Floating point
 # numbers lose digits, a string only happens to be Base64, and a map accepts any object.
@@ -35,33 +29,25 @@ class AvroEncoder:
     def __init__(self, source: SchemaSource) -> None:
         """Raises InvalidSchemaError."""
         linked = link(source)
-        self._defaults = linked.defaults
-        self._named: dict[str, Any] = {}
-        self._wrapper = linked.for_fastavro(self._named)
+        linked.check_strictly()
+        self._root, self._defaults = linked.root, linked.defaults
+        try:
+            self._write = datum_writer(linked.root)
+        except RecursionError:
+            raise InvalidSchemaError("the schema's references are nested too deeply") from None
         # The result for each object and record type of one value. Nested unions try each pair an
         # exponential number of times.
-        self._records: dict[tuple[int, str], Any] = {}
+        self._records: dict[tuple[int, int], Any] = {}
 
     def encode(self, text: str) -> bytes:
         """Return the payload for a JSON value. Raises EncodingError."""
         self._records.clear()
-        datum = self._datum(parse_json(text), self._wrapper["fields"][0]["type"], "")
-        payload = io.BytesIO()
-        fastavro.schemaless_writer(payload, self._wrapper, {"value": datum})
-        return payload.getvalue()
+        return self._write(self._datum(parse_json(text), self._root, ""))
 
-    def _definition(self, schema: Any) -> Mapping[str, Any]:
-        """Resolve the name of a primitive or a named type."""
-        found: Mapping[str, Any] = (
-            self._named.get(schema, {"type": schema}) if isinstance(schema, str) else schema
-        )
-        return found
-
-    def _datum(self, value: Any, schema: Any, path: str) -> Any:
-        if isinstance(schema, list):
-            return self._union(value, list(map(self._definition, schema)), path)
-        schema = self._definition(schema)
+    def _datum(self, value: Any, schema: Node, path: str) -> Any:
         kind = schema["type"]
+        if kind == "union":
+            return self._union(value, schema["branches"], path)
         if kind == "array":
             if not isinstance(value, list):
                 raise EncodingError(f"expected an array, not {shown(value)}", path)
@@ -83,8 +69,8 @@ class AvroEncoder:
         except ValueError as error:
             raise EncodingError(str(error), path) from None
 
-    def _record_once(self, value: Mapping[str, Any], schema: Mapping[str, Any], path: str) -> Any:
-        key = (id(value), schema["name"])
+    def _record_once(self, value: Mapping[str, Any], schema: Node, path: str) -> Any:
+        key = (id(value), id(schema))
         if key not in self._records:
             try:
                 self._records[key] = self._record(value, schema, path)
@@ -94,7 +80,7 @@ class AvroEncoder:
             raise result
         return result
 
-    def _record(self, value: Mapping[str, Any], schema: Mapping[str, Any], path: str) -> Any:
+    def _record(self, value: Mapping[str, Any], schema: Node, path: str) -> Any:
         fields = {field["name"]: field for field in schema["fields"]}
         for name in value:
             if name not in fields:
@@ -104,17 +90,17 @@ class AvroEncoder:
             kind = field["type"]
             if name in value:
                 datum[name] = self._datum(value[name], kind, member_path(path, name))
-            elif default := self._defaults.get((schema["name"], name)):
+            elif default := self._defaults.get((unique_name(schema), name)):
                 datum[name] = default.datum
-            elif isinstance(kind, list) and "null" in kind:
-                datum[name] = None
+            elif "null" in map(unique_name, kind.get("branches", ())):
+                datum[name] = "null", None
             else:
                 raise EncodingError(
                     "it is missing, and has no valid default", member_path(path, name)
                 )
         return datum
 
-    def _union(self, value: Any, branches: Sequence[Mapping[str, Any]], path: str) -> Any:
+    def _union(self, value: Any, branches: Sequence[Node], path: str) -> Any:
         matches = []
         errors = []
         for branch in branches:
@@ -124,43 +110,38 @@ class AvroEncoder:
                 errors += [error] if branch["type"] != "null" else []
         if matches:
             branch, datum = _best(matches, value, path)
-            return branch_name(branch), datum
+            return unique_name(branch), datum
         if isinstance(value, dict) and len(value) == 1:  # Avro's own JSON names the branch.
             [(name, inner)] = value.items()
-            by_name = {_name_of(each).rpartition(".")[2]: each for each in branches}
-            by_name |= {_name_of(each): each for each in branches}
+            by_name = {each.get("name", each["type"]): each for each in branches}
+            by_name |= {full_name(each): each for each in branches}
             if name in by_name:
-                return branch_name(by_name[name]), self._datum(inner, by_name[name], path)
+                return unique_name(by_name[name]), self._datum(inner, by_name[name], path)
         inner_errors = list({str(error): error for error in errors if error.path != path}.values())
         if len(inner_errors or errors) == 1:
             raise (inner_errors or errors)[0]
-        names = ", ".join(map(_name_of, branches))
+        names = ", ".join(map(full_name, branches))
         details = "".join(f"; {shorten(str(error))}" for error in inner_errors)
         raise EncodingError(f"{shown(value)} fits none of the types {names}{details}", path)
 
 
-def _best(matches: Sequence[tuple[Mapping[str, Any], Any]], value: Any, path: str) -> Any:
+def _best(matches: Sequence[tuple[Node, Any]], value: Any, path: str) -> Any:
     """Choose among the branches that accept a value. Records that fit equally well, such as Paid
     and Refunded, have different meanings, so the user must choose."""
     records = [match for match in matches if match[0]["type"] == "record"]
     complete = [match for match in records if len(match[0]["fields"]) == len(value)]
     if len(complete or records) > 1:
-        names = [_name_of(branch).rpartition(".")[2] for branch, _ in complete or records]
+        names = [branch["name"] for branch, _ in complete or records]
         raise EncodingError(
             f'the object fits {" and ".join(names)}; name one, as in {{"{names[0]}": {{…}}}}', path
         )
     return min(complete or matches, key=lambda match: _rank(match[0], value))
 
 
-def _rank(branch: Mapping[str, Any], value: Any) -> int:
+def _rank(branch: Node, value: Any) -> int:
     if isinstance(value, Decimal):  # It is written with a point or an exponent.
         if branch.get("logicalType") == "decimal":
             return 0
         if branch["type"] in ("int", "long"):
             return max(_RANKS.values()) + 1
     return _RANKS.get(branch["type"], 0)
-
-
-def _name_of(branch: Mapping[str, Any]) -> str:
-    """Return the name of a branch as the user writes it."""
-    return branch_name(branch).lstrip(".")

@@ -7,8 +7,8 @@ import base64
 import math
 import re
 import struct
-from collections.abc import Callable, Mapping
-from datetime import UTC, date, datetime, time, timedelta
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
@@ -16,41 +16,40 @@ from uuid import UUID
 from millstream.shared.avro.logical_types import (
     FRACTION_DIGITS,
     INSTANTS,
+    INTEGER_RANGES,
     LOCAL_TIMESTAMPS,
+    NOT_FINITE,
     TIMES_OF_DAY,
     logical_type,
 )
+from millstream.shared.avro.schemas import Node
+from millstream.shared.avro.writing import EPOCH, date_datum, decimal_datum, time_datum
 from millstream_server.schemas.encoding.json_values import shown
 
-_Schema = Mapping[str, Any]
-
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_BITS = {"int": 32, "long": 64}
 _TIME = re.compile(r"(\d\d:\d\d(?::\d\d)?)(?:(?<=:\d\d:\d\d)[.,](\d{1,30}))?", re.ASCII)
 _TIMESTAMP = re.compile(
     rf"(\d{{4}}-\d\d-\d\d)[T ]{_TIME.pattern}(Z|[+-]\d\d(?::?\d\d)?)?", re.ASCII | re.IGNORECASE
 )
 _DECIMAL = re.compile(r"[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d{1,6})?", re.ASCII)
-_NOT_FINITE = ("NaN", "Infinity", "-Infinity")
 
 
-def scalar_of(value: Any, schema: _Schema) -> Any:
+def scalar_of(value: Any, schema: Node) -> Any:
     """Convert a value to a type that is not a record, an array, a map or a union."""
     kind = schema["type"]
     convert = _LOGICAL.get(logical_type(schema))
     # Times can also be given as the number that is stored.
-    if convert is None or (kind in _BITS and type(value) is int):
+    if convert is None or (kind in INTEGER_RANGES and type(value) is int):
         return _PLAIN[kind](value, schema)
     converted = convert(value, schema)
-    return _integer(converted, schema) if kind in _BITS else converted
+    return _integer(converted, schema) if kind in INTEGER_RANGES else converted
 
 
 def _unexpected(wanted: str, value: Any) -> ValueError:
     return ValueError(f"expected {wanted}, not {shown(value)}")
 
 
-def _exactly(kind: type, wanted: str) -> Callable[[Any, _Schema], Any]:
-    def check(value: Any, _: _Schema) -> Any:
+def _exactly(kind: type, wanted: str) -> Callable[[Any, Node], Any]:
+    def check(value: Any, _: Node) -> Any:
         if not isinstance(value, kind):
             raise _unexpected(wanted, value)
         return value
@@ -58,20 +57,19 @@ def _exactly(kind: type, wanted: str) -> Callable[[Any, _Schema], Any]:
     return check
 
 
-def _integer(value: Any, schema: _Schema) -> int:
+def _integer(value: Any, schema: Node) -> int:
     # Data frames write 7 as 7.0. A larger such number has probably been rounded already.
     if type(value) is Decimal and value.copy_abs() < 2**53 and value == int(value):
         value = int(value)
     if type(value) is not int:
         raise _unexpected("a whole number", value)
-    limit = 1 << (_BITS[schema["type"]] - 1)
-    if not -limit <= value < limit:
+    if value not in INTEGER_RANGES[schema["type"]]:
         raise ValueError(f"{shown(value)} is out of range for the type {schema['type']}")
     return value
 
 
-def _float(value: Any, schema: _Schema) -> float:
-    if value in _NOT_FINITE:
+def _float(value: Any, schema: Node) -> float:
+    if value in NOT_FINITE:
         return float(value)
     if type(value) not in (int, Decimal):
         raise _unexpected("a number", value)
@@ -85,7 +83,7 @@ def _float(value: Any, schema: _Schema) -> float:
     return number
 
 
-def _bytes(value: Any, schema: _Schema) -> bytes:
+def _bytes(value: Any, schema: Node) -> bytes:
     try:
         data = base64.b64decode(value, validate=True)
     except TypeError, ValueError:
@@ -95,37 +93,28 @@ def _bytes(value: Any, schema: _Schema) -> bytes:
     return data
 
 
-def _symbol(value: Any, schema: _Schema) -> Any:
+def _symbol(value: Any, schema: Node) -> Any:
     if value not in schema["symbols"]:
         raise _unexpected(f"one of {', '.join(schema['symbols'])}", value)
     return value
 
 
-def _decimal(value: Any, schema: _Schema) -> bytes:
+def _decimal(value: Any, schema: Node) -> bytes:
     if not (type(value) in (int, Decimal) or (type(value) is str and _DECIMAL.fullmatch(value))):
         raise _unexpected("a decimal number", value)
     precision, scale = schema["precision"], schema.get("scale", 0)
-    # Decimal's own arithmetic would round to 28 digits.
-    is_negative, digits, exponent = Decimal(value).as_tuple()
-    significant = "".join(map(str, digits)).rstrip("0")
-    zeros = int(exponent) + len(digits) - len(significant) + scale if significant else 0
-    if zeros < 0:
-        raise ValueError(f"{shown(value)} has more than {scale} decimal places")
-    if len(significant) + zeros > precision:
-        raise ValueError(
-            f"{shown(value)} has more than {precision - scale} digits before the point"
-        )
-    unscaled: int = int(significant or 0) * 10**zeros * (-1 if is_negative else 1)
-    size = schema["size"] if schema["type"] == "fixed" else unscaled.bit_length() // 8 + 1
-    return unscaled.to_bytes(size, "big", signed=True)
+    try:
+        return decimal_datum(Decimal(value), precision, scale, schema.get("size", 0))
+    except ValueError as error:
+        raise ValueError(f"{shown(value)} {error}") from None
 
 
-def _big_decimal(value: Any, _: _Schema) -> bytes:
+def _big_decimal(value: Any, _: Node) -> bytes:
     # As plain bytes, a number such as "1234" would pass for Base64.
     raise ValueError("the logical type big-decimal cannot be written from JSON")
 
 
-def _uuid(value: Any, schema: _Schema) -> str | bytes:
+def _uuid(value: Any, schema: Node) -> str | bytes:
     try:
         parsed = UUID(value)
     except AttributeError, TypeError, ValueError:
@@ -133,23 +122,23 @@ def _uuid(value: Any, schema: _Schema) -> str | bytes:
     return parsed.bytes if schema["type"] == "fixed" else str(parsed)
 
 
-def _date(value: Any, _: _Schema) -> int:
+def _date(value: Any, _: Node) -> int:
     try:
-        return (date.fromisoformat(value) - _EPOCH.date()).days
+        return date_datum(date.fromisoformat(value))
     except TypeError, ValueError:
         raise _unexpected('a date such as "2025-01-31"', value) from None
 
 
-def _time(value: Any, schema: _Schema) -> int:
+def _time(value: Any, schema: Node) -> int:
     clock, fraction = _groups(_TIME, value) or ("", "")
     try:
         parsed = time.fromisoformat(clock)
     except ValueError:
         raise _unexpected('a time such as "12:30:00"', value) from None
-    return _in_unit(parsed.hour * 3600 + parsed.minute * 60 + parsed.second, fraction, schema)
+    return _in_unit(time_datum(parsed) // 1_000_000, fraction, schema)
 
 
-def _timestamp(value: Any, schema: _Schema) -> int:
+def _timestamp(value: Any, schema: Node) -> int:
     is_local = schema["logicalType"] in LOCAL_TIMESTAMPS
     day, clock, fraction, zone = _groups(_TIMESTAMP, value) or ("", "", "", "")
     try:
@@ -161,7 +150,7 @@ def _timestamp(value: Any, schema: _Schema) -> int:
         raise ValueError(f"{shown(value)} has a time zone, but the field is a local time")
     if not (zone or is_local):
         raise ValueError(f"{shown(value)} has no time zone; add Z or an offset such as +01:00")
-    return _in_unit((parsed - _EPOCH) // timedelta(seconds=1), fraction, schema)
+    return _in_unit((parsed - EPOCH) // timedelta(seconds=1), fraction, schema)
 
 
 def _groups(pattern: re.Pattern[str], value: Any) -> tuple[str, ...]:
@@ -169,7 +158,7 @@ def _groups(pattern: re.Pattern[str], value: Any) -> tuple[str, ...]:
     return match.groups("") if match else ()
 
 
-def _in_unit(seconds: int, fraction: str, schema: _Schema) -> int:
+def _in_unit(seconds: int, fraction: str, schema: Node) -> int:
     digits = FRACTION_DIGITS[schema["logicalType"]]
     if fraction[digits:].strip("0"):
         raise ValueError(f"{schema['logicalType']} holds only {digits} digits after the seconds")
@@ -177,7 +166,7 @@ def _in_unit(seconds: int, fraction: str, schema: _Schema) -> int:
     return seconds * per_second + int(fraction[:digits].ljust(digits, "0"))
 
 
-_PLAIN: dict[str, Callable[[Any, _Schema], Any]] = {
+_PLAIN: dict[str, Callable[[Any, Node], Any]] = {
     "null": _exactly(type(None), "null"),
     "boolean": _exactly(bool, "true or false"),
     "string": _exactly(str, "a string"),
@@ -189,7 +178,7 @@ _PLAIN: dict[str, Callable[[Any, _Schema], Any]] = {
     "fixed": _bytes,
     "enum": _symbol,
 }
-_LOGICAL: dict[str | None, Callable[[Any, _Schema], Any]] = {
+_LOGICAL: dict[str | None, Callable[[Any, Node], Any]] = {
     "decimal": _decimal,
     "big-decimal": _big_decimal,
     "uuid": _uuid,

@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 
 from millstream.record.schema_ids import Framed
+from millstream.shared.avro.schemas import ITEM_ATTRIBUTES, Node, parse
 from millstream.shared.varints import encode_varint
 from millstream_server.schemas.decoding.avro_values import Convert, converter
-from millstream_server.schemas.formats.avro_schema.linking import link
 from millstream_server.schemas.formats.model import SchemaSource
 from millstream_server.schemas.splicing.outline import (
     MalformedError,
@@ -23,47 +23,47 @@ _FLOATS = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
 
 
 class _Type:
-    """The properties of a schema, which the library recomputes on each access."""
+    """A type, with the properties that each of its values needs."""
 
-    def __init__(self, schema: Any, known: dict[int, "_Type"]) -> None:
-        """``known`` has the types that were read before, by the ids of their schemas."""
-        self.schema = schema
-        self.kind: str = schema.type
-        self.is_plain = schema.get_prop("logicalType") is None
+    def __init__(self, node: Node, known: dict[int, "_Type"]) -> None:
+        """``known`` has the types that were read before, by the ids of their nodes."""
+        self.node = node
+        self.kind: str = node["type"]
+        self.is_plain = not isinstance(node.get("logicalType"), str)
         self._known = known
-        known[id(schema)] = self
+        known[id(node)] = self
 
     @cached_property
     def convert(self) -> Convert | None:
         """A number or a logical type has the notation of a decoded line."""
-        return converter(dict(self.schema.props), {})
+        return converter(self.node, {})
 
     @cached_property
     def fields(self) -> list[tuple[bytes, "_Type"]]:
         """The text before each field of a record, and its type."""
         return [
-            (b"," * bool(index) + msgspec.json.encode(field.name) + b":", self._of(field.type))
-            for index, field in enumerate(self.schema.fields)
+            (b"," * bool(index) + msgspec.json.encode(one["name"]) + b":", self._of(one["type"]))
+            for index, one in enumerate(self.node["fields"])
         ]
 
     @cached_property
     def branches(self) -> list["_Type"]:
-        return [self._of(branch) for branch in self.schema.schemas]
+        return [self._of(branch) for branch in self.node["branches"]]
 
     @cached_property
     def item(self) -> "_Type":
         """The type of the values of an array or a map."""
-        return self._of(self.schema.values if self.kind == "map" else self.schema.items)
+        return self._of(self.node[ITEM_ATTRIBUTES[self.kind]])
 
-    def _of(self, schema: Any) -> "_Type":
-        return self._known.get(id(schema)) or _Type(schema, self._known)
+    def _of(self, node: Node) -> "_Type":
+        return self._known.get(id(node)) or _Type(node, self._known)
 
 
 class AvroOutliner:
     """Implements ``Outliner``."""
 
     def __init__(self, source: SchemaSource) -> None:
-        self._root = _Type(link(source).schema, {})
+        self._root = _Type(parse(source.text, [each.text for each in source.dependencies]), {})
 
     def outline(self, framed: Framed) -> Outline:
         """See ``Outliner``."""
@@ -93,7 +93,7 @@ class _Reader:
                 self.read(self._choice(own.branches), parent, depth)
             case "null":
                 outline.text += b"null"
-            case "record" | "error":
+            case "record":
                 outline.text += b"{"
                 for name, field_type in own.fields:
                     outline.text += name
@@ -105,13 +105,13 @@ class _Reader:
                     self._block(own, count, parent, depth + 1)
                 outline.text += b"}" if kind == "map" else b"]"
             case "enum":
-                outline.add_constant(self._choice(own.schema.symbols))
+                outline.add_constant(self._choice(own.node["symbols"]))
             case "boolean":
                 outline.add_constant(self._take(1) != b"\0")
             case "float" | "double":
                 self._scalar(own, _FLOATS[kind].unpack(self._take(_FLOATS[kind].size))[0])
             case _:
-                self._scalar(own, self._take(own.schema.size if kind == "fixed" else self._long()))
+                self._scalar(own, self._take(own.node["size"] if kind == "fixed" else self._long()))
 
     def _block(self, own: _Type, count: int, parent: int | None, depth: int) -> None:
         """Read the items of an array or a map. After a negative count, their size follows."""

@@ -1,7 +1,13 @@
-"""Decides which logical type an Avro type has. Readers and writers convert it in their own ways."""
+"""Describes Avro's numbers and logical types, and decides which logical type a type has."""
 
 from collections.abc import Mapping
 from typing import Any
+
+INT_MIN, INT_MAX = -(1 << 31), (1 << 31) - 1
+LONG_MIN, LONG_MAX = -(1 << 63), (1 << 63) - 1
+INTEGER_RANGES = {"int": range(INT_MIN, INT_MAX + 1), "long": range(LONG_MIN, LONG_MAX + 1)}
+#: JSON has these floating point numbers only as strings.
+NOT_FINITE = ("NaN", "Infinity", "-Infinity")
 
 _DIGITS_BY_UNIT = {"millis": 3, "micros": 6, "nanos": 9}
 #: The logical types of times, each with its digits after the seconds.

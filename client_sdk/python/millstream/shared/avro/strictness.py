@@ -9,6 +9,7 @@ payloads with a suspicious sequence of bytes get.
 from collections.abc import Callable
 from typing import Any
 
+from millstream.shared.avro.schemas import Node
 from millstream.shared.varints import VARINT_BYTES_MAX, read_varint
 
 #: Returns the end of the value at a position of a payload.
@@ -57,8 +58,7 @@ def strict(schema: Any) -> Any:
 class VarintCheck:
     """Finds the varints that are too long in the payloads that a ``strict`` schema has read."""
 
-    def __init__(self, root: dict[str, Any]) -> None:
-        """``root`` is a ``Node``."""
+    def __init__(self, root: Node) -> None:
         self._records: dict[int, _Skip] = {}
         self._has_boolean = False
         self._skip = self._skipper(root)
@@ -72,7 +72,7 @@ class VarintCheck:
         if is_suspicious:
             self._skip(payload, 0)
 
-    def _skipper(self, node: dict[str, Any]) -> _Skip:
+    def _skipper(self, node: Node) -> _Skip:
         match kind := node["type"]:
             case "record":
                 return self._records.get(id(node)) or self._record_skipper(node)
@@ -93,7 +93,7 @@ class VarintCheck:
         size: int = node["size"] if kind == "fixed" else _SIZES[kind]
         return lambda _, at: at + size
 
-    def _record_skipper(self, node: dict[str, Any]) -> _Skip:
+    def _record_skipper(self, node: Node) -> _Skip:
         fields: list[_Skip] = []
 
         def skip(data: bytes, at: int) -> int:

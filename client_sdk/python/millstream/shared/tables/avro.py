@@ -15,14 +15,15 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from importlib import import_module
 from itertools import count
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from millstream.shared.avro import writer_schema
-from millstream.shared.avro.writer_schema import Node
+from millstream.shared.avro.defaults import DefaultConverter
+from millstream.shared.avro.reading import datum_reader, is_tagged
+from millstream.shared.avro.schemas import Node, parse
 from millstream.shared.tables import avro_scalars, shapes
 from millstream.shared.tables.conforming import list_of, map_of, scalar_values, struct_of, text_of
 from millstream.shared.tables.reading import BAD_VALUE
@@ -35,16 +36,6 @@ _NATIVE_TYPES = {
     "bytes": "string",
 }
 _PROMOTED_TYPES = {"long": ("int",), "float": ("int", "long"), "double": ("int", "long", "float")}
-_DEFAULT_TYPES: dict[str, Any] = {
-    "null": type(None),
-    "boolean": bool,
-    "int": int,
-    "long": int,
-    "array": list,
-    **dict.fromkeys(("float", "double"), int | float),
-    **dict.fromkeys(("string", "enum", "bytes", "fixed"), str),
-    **dict.fromkeys(("record", "map"), dict),
-}
 
 
 class _Column(NamedTuple):
@@ -73,8 +64,8 @@ class AvroReader:
     """The reader of an Avro schema. Raises ValueError if its values cannot be read safely."""
 
     def __init__(self, text: str, dependencies: Iterable[str]) -> None:
-        self._root = root = writer_schema.parse(text, dependencies)
-        self._read_datum = writer_schema.datum_reader(root)
+        self._root = root = parse(text, dependencies)
+        self._read_datum = datum_reader(root)
         self._column = _column(root, shapes.Expansion())
         self.shape = self._column.shape
         self.widen()  # For the defaults.
@@ -123,7 +114,7 @@ def _column(node: Node, expansion: shapes.Expansion) -> _Column:
     if kind not in ("record", "union", "array", "map"):
         shape, finish = avro_scalars.conversion(node)
         return _Column(shape, avro_scalars.stored_type(node), finish, None)
-    if kind == "union" and not writer_schema.is_tagged(node):
+    if kind == "union" and not is_tagged(node):
         return _column(_only_branch(node), expansion)
     with expansion.of(node, len(node.get("fields") or node.get("branches") or ())) as has_columns:
         if not has_columns:
@@ -237,7 +228,7 @@ def _as_text(root: Node) -> Callable[[Any], str | None]:
                 return [plain(node["items"], item) for item in datum]
             case "map":
                 return {key: plain(node["values"], item) for key, item in datum.items()}
-            case "union" if writer_schema.is_tagged(node):
+            case "union" if is_tagged(node):
                 [(tag, value)] = datum.items()
                 return plain(node["branches"][int(tag[1:])], value)
             case "union":
@@ -253,38 +244,19 @@ def _default(field: Node, column: _Column) -> tuple[Array, Shape] | None:
     """Return a field's default, unless it is null or invalid."""
     if field.get("default") is not None:
         with suppress(*BAD_VALUE):
-            datum = _default_datum(field["type"], field["default"])
+            datum = _Defaults().datum(field["type"], field["default"])
             default = column.build([column.prepared(datum)])
             default.validate(full=True)
             return default, column.shape
     return None
 
 
-def _default_datum(node: Node, value: Any) -> Any:
-    """Return a default as fastavro would read it. Raises ValueError."""
-    kind = node["type"]
-    if kind == "union":
-        for index, branch in enumerate(node["branches"]):
-            with suppress(ValueError):
-                datum = _default_datum(branch, value)
-                return {f"b{index}": datum} if writer_schema.is_tagged(node) else datum
-    if kind == "union" or not isinstance(value, _DEFAULT_TYPES[kind]):
-        raise ValueError("the default does not have its field's type")
-    match kind:
-        case "record":
-            given = ((one, value.get(one["name"], one.get("default"))) for one in node["fields"])
-            return {one["name"]: _default_datum(one["type"], item) for one, item in given}
-        case "array":
-            return [_default_datum(node["items"], item) for item in value]
-        case "map":
-            return {key: _default_datum(node["values"], item) for key, item in value.items()}
-        case "bytes" | "fixed":
-            return value.encode("latin-1")
-        case "float" | "double":
-            return float(value)
-        case "int" | "long":
-            return int(value)
-    return value
+class _Defaults(DefaultConverter):
+    """Converts defaults to the values of a ``datum_reader``."""
+
+    @override
+    def in_union(self, union: Node, index: int, datum: Any) -> Any:
+        return {f"b{index}": datum} if is_tagged(union) else datum
 
 
 class _Unsupported(Exception):
@@ -298,7 +270,7 @@ def _native(node: Node, expansion: shapes.Expansion, numbers: "count[int]") -> A
         return _NATIVE_TYPES[kind]
     if kind == "enum":
         return {"type": kind, "name": f"n{next(numbers)}", "symbols": node["symbols"]}
-    if kind == "union" and len(node["branches"]) == 2 and not writer_schema.is_tagged(node):
+    if kind == "union" and len(node["branches"]) == 2 and not is_tagged(node):
         branch = _native(_only_branch(node), expansion, numbers)
         return ["null" if one["type"] == "null" else branch for one in node["branches"]]
     with expansion.of(node, len(node.get("fields") or ())) as has_columns:

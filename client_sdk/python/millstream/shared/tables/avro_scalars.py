@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from millstream.shared.avro.logical_types import INSTANTS, LOCAL_TIMESTAMPS, logical_type
-from millstream.shared.avro.writer_schema import Node
+from millstream.shared.avro.schemas import Node
 from millstream.shared.tables import shapes
 from millstream.shared.tables.shapes import Array, Scalar
 

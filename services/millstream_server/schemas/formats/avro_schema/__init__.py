@@ -19,7 +19,7 @@ def parse(source: SchemaSource) -> ParsedSchema:
     linked = link(source)
     flaw = linked.flaw
     try:
-        linked.for_fastavro({})
+        linked.check_strictly()
     except InvalidSchemaError as error:  # Java ignores an invalid decimal type, for example.
         flaw = flaw or str(error)
     document = json_text.load(source.text)

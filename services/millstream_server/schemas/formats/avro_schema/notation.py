@@ -10,8 +10,12 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from avro.constants import PRIMITIVE_TYPES
-
+from millstream.shared.avro.schemas import (
+    ITEM_ATTRIBUTES,
+    PRIMITIVE_TYPES,
+    declared_name,
+    split_name,
+)
 from millstream_server.schemas.formats.json_text import quote, shorten
 from millstream_server.schemas.formats.model import InvalidSchemaError
 
@@ -48,12 +52,6 @@ def normalized(document: Any) -> Any:
     return _Rewriter(sort=True).schema(document, "", "")
 
 
-def split_name(name: str, namespace: str) -> tuple[str, str]:
-    """Return the namespace and the simple name that a name has within a namespace."""
-    own_namespace, dot, simple_name = name.rpartition(".")
-    return (own_namespace if dot else namespace), simple_name
-
-
 def invalid(path: str, problem: str) -> InvalidSchemaError:
     """Return the error for a problem in a field or a named type."""
     return InvalidSchemaError(f"{shorten(path)}: {problem}" if path else problem)
@@ -85,18 +83,17 @@ class _Rewriter:
             return kind if len(schema) == 1 else self._ordered(schema, ("type",))
         if kind not in _ATTRIBUTES:
             return _relative_name(kind, namespace)
-        if kind in ("array", "map"):
-            key = _ATTRIBUTES[kind][1]
+        if key := ITEM_ATTRIBUTES.get(kind):
             schema[key] = self.schema(_required(schema, key, object, path), namespace, path)
             return self._ordered(schema, _ATTRIBUTES[kind])
         return self._named(schema, namespace, path)
 
     def _named(self, schema: dict[str, Any], enclosing: str, path: str) -> dict[str, Any]:
         written_name = _required(schema, "name", str, path)
-        declared = schema.pop("namespace", None)
-        if not isinstance(declared, str | None):
+        if not isinstance(schema.get("namespace"), str | None):
             raise invalid(path, f"the namespace of {quote(written_name)} must be a string")
-        namespace, name = split_name(written_name, enclosing if declared is None else declared)
+        namespace, name = declared_name(schema, enclosing)
+        schema.pop("namespace", None)
         _check_name(f"{namespace}.{name}" if namespace else name, _FULL_NAME, path)
         if name in PRIMITIVE_TYPES:
             raise invalid(path, f"{quote(name)} is a primitive type, and cannot be redefined")

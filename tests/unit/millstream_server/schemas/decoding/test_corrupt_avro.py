@@ -11,7 +11,8 @@ import pyarrow as pa
 import pytest
 
 from millstream.record.schema_ids import prefix
-from millstream.shared.avro.writer_schema import datum_reader, parse
+from millstream.shared.avro.reading import datum_reader
+from millstream.shared.avro.schemas import parse
 from millstream.shared.tables.avro import AvroReader
 from millstream.shared.tables.reading import read
 from millstream_server.schemas.decoding.records import decode_record

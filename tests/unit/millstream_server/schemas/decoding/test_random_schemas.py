@@ -17,7 +17,7 @@ from google.protobuf import json_format
 from msgspec.json import encode
 
 from millstream.record.schema_ids import prefix
-from millstream.shared.avro.writer_schema import parse
+from millstream.shared.avro.schemas import parse
 from millstream_server.schemas.decoding.avro_growth import growth_of
 from millstream_server.schemas.decoding.records import decode_record
 from millstream_server.schemas.formats.protobuf_pool import load_file, message_class

@@ -3,8 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
-from io import BytesIO
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any
 
 from millstream._errors import IncompatibleSchemaError, InvalidRequestError
@@ -26,7 +25,9 @@ from millstream._typed.codecs.avro.writing import writer_of
 from millstream._typed.codecs.keys import KEY_TYPES
 from millstream._typed.codecs.model import Reader
 from millstream.record.schema_ids import Framed
-from millstream.shared.avro import writer_schema
+from millstream.shared.avro.reading import datum_reader
+from millstream.shared.avro.schemas import Node, full_name, is_recursive, parse
+from millstream.shared.avro.writing import datum_writer
 from millstream.shared.schema_definitions import Definition
 from millstream.v1 import schema_service_pb2 as pb
 
@@ -45,17 +46,14 @@ class AvroCodec:
     message_indexes: tuple[int, ...] | None = None
 
     def __init__(self, value_type: type[Any]) -> None:
-        fastavro = writer_schema.import_fastavro()
-        self._write = fastavro.schemaless_writer
         self._name = value_type.__name__
         self._shape = shape = shape_of(value_type)
         self._convert = writer_of(shape)
-        self._schema = fastavro.parse_schema(schema_of(shape, is_bare=True))
-        own = writer_schema.parse(json.dumps(schema_of(shape)), ())
+        own = parse(json.dumps(schema_of(shape)), ())
+        self._write = datum_writer(own, itemgetter("name"))
         try:
             self._read_own = self._reader_of(own)
-            is_recursive = writer_schema.is_recursive(own)
-            self._read_datum = writer_schema.datum_reader(own) if is_recursive else None
+            self._read_datum = datum_reader(own) if is_recursive(own) else None
         except ValueError as error:
             raise TypeError(f"{self._name} cannot be stored: {error}") from None
 
@@ -67,11 +65,11 @@ class AvroCodec:
         Avro treats a new name as incompatible, but renaming a class must not break its topic. The
         namespace is kept too, because Java's readers find their class by it.
         """
-        own, former = self._shape.name, _full_name(latest)
-        if latest is None or not former:
+        if latest is None or not _is_record(latest):
             yield self._definition({}, set())
             return
-        node = writer_schema.parse(latest.text, dependencies, is_partial=True)
+        node = parse(latest.text, dependencies, is_partial=True)
+        own, former = self._shape.name, full_name(node)
         if is_unrelated(node, self._shape):
             advice = f"{self._name} has none of the fields of {former}, so check the topic's name"
             yield self._definition({}, set())._replace(advice=advice)
@@ -91,8 +89,8 @@ class AvroCodec:
 
     def _int_check(self, text: str) -> Callable[[bytes], None]:
         """An int and a long have the same bytes, so a payload only needs a check of its range."""
-        node = writer_schema.parse(text, ())
-        read_datum = writer_schema.datum_reader(node)
+        node = parse(text, ())
+        read_datum = datum_reader(node)
 
         def check(payload: bytes) -> None:
             try:
@@ -105,14 +103,13 @@ class AvroCodec:
 
     def encode(self, value: Any) -> bytes:
         """Return a value's payload. Raises InvalidRequestError."""
-        stream = BytesIO()
         try:
             datum = self._convert(value)
-            self._write(stream, self._schema, datum)
+            payload = self._write(datum)
             if self._read_datum is not None:
-                _check_depth(self._read_datum, stream.getvalue())
+                _check_depth(self._read_datum, payload)
             if self._shape.has_hooks:
-                self._check_survives(datum, stream.getvalue())
+                self._check_survives(datum, payload)
         except Rejected as error:
             subject = f"{self._name}{error.path}" if error.path else "the value"
             raise InvalidRequestError(f"{subject} {error}") from error.__cause__
@@ -122,7 +119,7 @@ class AvroCodec:
             raise InvalidRequestError(
                 f"the {self._name} contains itself, or is nested too deeply"
             ) from None
-        return stream.getvalue()
+        return payload
 
     def _check_survives(self, datum: dict[str, Any], payload: bytes) -> None:
         """Read a value as a consumer will, which runs its validators again."""
@@ -154,10 +151,10 @@ class AvroCodec:
         if writer.schema.type not in (pb.SCHEMA_TYPE_UNSPECIFIED, pb.SCHEMA_TYPE_AVRO):
             raise ValueError("its schema is not an Avro schema")
         texts = (dependency.schema.text for dependency in writer.dependencies)
-        return self._reader_of(writer_schema.parse(writer.schema.text, texts))
+        return self._reader_of(parse(writer.schema.text, texts))
 
-    def _reader_of(self, node: writer_schema.Node) -> Reader:
-        read_datum, convert = writer_schema.datum_reader(node), reader_of(node, self._shape)
+    def _reader_of(self, node: Node) -> Reader:
+        read_datum, convert = datum_reader(node), reader_of(node, self._shape)
 
         def read(framed: Framed) -> Any:
             try:
@@ -191,12 +188,9 @@ def _check_depth(read_datum: Callable[[bytes], Any], payload: bytes) -> None:
         raise Rejected("is nested too deeply") from None
 
 
-def _full_name(schema: pb.Schema | None) -> str:
-    """Return the name of an Avro record with its namespace, or else an empty string."""
-    if schema is None or schema.type not in (pb.SCHEMA_TYPE_UNSPECIFIED, pb.SCHEMA_TYPE_AVRO):
-        return ""
-    record = json.loads(schema.text)
-    if not isinstance(record, dict) or record.get("type") != "record":
-        return ""
-    name, namespace = str(record["name"]), record.get("namespace")
-    return f"{namespace}.{name}" if namespace and "." not in name else name
+def _is_record(schema: pb.Schema) -> bool:
+    """True if a schema defines an Avro record."""
+    if schema.type not in (pb.SCHEMA_TYPE_UNSPECIFIED, pb.SCHEMA_TYPE_AVRO):
+        return False
+    root = json.loads(schema.text)
+    return isinstance(root, dict) and root.get("type") == "record"

@@ -7,7 +7,7 @@ the topic's other readers. Nothing that is kept here changes the bytes of a payl
 from typing import Any
 
 from millstream._typed.codecs.avro.reading import is_unrelated, written_field
-from millstream._typed.codecs.avro.scalars import INT_MAX, INT_MIN, Rejected, is_duration
+from millstream._typed.codecs.avro.scalars import Rejected, is_duration
 from millstream._typed.codecs.avro.schema import stored_field
 from millstream._typed.codecs.avro.shapes import (
     AVRO_TYPES,
@@ -22,7 +22,9 @@ from millstream._typed.codecs.avro.shapes import (
     branches_of,
     shapes_in,
 )
-from millstream.shared.avro.writer_schema import Node, is_tagged
+from millstream.shared.avro.logical_types import INT_MAX, INT_MIN
+from millstream.shared.avro.reading import is_tagged
+from millstream.shared.avro.schemas import Node
 
 
 class Fit:

@@ -30,7 +30,8 @@ from millstream._typed.codecs.avro.shapes import (
     branches_of,
     describe,
 )
-from millstream.shared.avro.writer_schema import Node, is_tagged
+from millstream.shared.avro.reading import is_tagged
+from millstream.shared.avro.schemas import Node
 
 _WIDER = {"int": "long", "float": "double"}
 

@@ -3,7 +3,7 @@
 import struct
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta
-from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
+from decimal import Decimal
 from enum import Enum
 from typing import Any
 from uuid import UUID
@@ -20,24 +20,31 @@ from millstream._typed.codecs.avro.shapes import (
 from millstream.shared.avro.logical_types import (
     FRACTION_DIGITS,
     INSTANTS,
+    INT_MAX,
+    INT_MIN,
     LOCAL_TIMESTAMPS,
+    LONG_MAX,
+    LONG_MIN,
     TIMES_OF_DAY,
     logical_type,
+)
+from millstream.shared.avro.writing import (
+    EPOCH,
+    EPOCH_DAY,
+    EXACT,
+    LOCAL_EPOCH,
+    MICROSECOND,
+    DecimalPlacesError,
+    date_datum,
+    decimal_datum,
+    time_datum,
 )
 
 Convert = Callable[[Any], Any]
 
-_LONG_MIN, _LONG_MAX = -(1 << 63), (1 << 63) - 1
-INT_MIN, INT_MAX = -(1 << 31), (1 << 31) - 1
 _FLOAT32 = struct.Struct("<f")
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_NAIVE_EPOCH = _EPOCH.replace(tzinfo=None)
-_EPOCH_DAY = _EPOCH.toordinal()
-_MICROSECOND = timedelta(microseconds=1)
-_SINCE_EPOCH_MIN = datetime.min.replace(tzinfo=UTC) - _EPOCH
-_SINCE_EPOCH_MAX = datetime.max.replace(tzinfo=UTC) - _EPOCH
-# The thread's own context would round after 28 digits.
-_EXACT = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
+_SINCE_EPOCH_MIN = datetime.min.replace(tzinfo=UTC) - EPOCH
+_SINCE_EPOCH_MAX = datetime.max.replace(tzinfo=UTC) - EPOCH
 _DAY_S = 86_400
 
 
@@ -102,7 +109,7 @@ def _write_int(value: Any) -> int:
         if isinstance(value, bool) or not hasattr(value, "__index__"):
             raise wrong_type(value, "int")
         value = value.__index__()
-    if _LONG_MIN <= value <= _LONG_MAX:
+    if LONG_MIN <= value <= LONG_MAX:
         return value  # type: ignore[no-any-return]
     raise Rejected("does not fit into 64 bits; declare it as a Decimal or a str")
 
@@ -139,7 +146,7 @@ def _write_uuid(value: Any) -> str:
 
 def _write_date(value: Any) -> int:
     if isinstance(value, date) and not isinstance(value, datetime):
-        return value.toordinal() - _EPOCH_DAY
+        return date_datum(value)
     raise wrong_type(value, "date")
 
 
@@ -148,7 +155,7 @@ def _write_time(value: Any) -> int:
         raise wrong_type(value, "time")
     if value.tzinfo is not None:
         raise Rejected("has a time zone, which Avro does not store for a time; use a datetime")
-    return ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000_000 + value.microsecond
+    return time_datum(value)
 
 
 def _write_instant(value: Any) -> int:
@@ -159,10 +166,10 @@ def _write_instant(value: Any) -> int:
             "has no time zone, so its instant is unknown; use datetime.now(UTC) or "
             "astimezone(), or declare the field as Pydantic's NaiveDatetime"
         )
-    since = value - _EPOCH
+    since = value - EPOCH
     if not _SINCE_EPOCH_MIN <= since <= _SINCE_EPOCH_MAX:
         raise Rejected("is outside the years 1 to 9999 in UTC")
-    return since // _MICROSECOND
+    return since // MICROSECOND
 
 
 def _write_naive_datetime(value: Any) -> int:
@@ -170,13 +177,13 @@ def _write_naive_datetime(value: Any) -> int:
         raise wrong_type(value, "datetime")
     if value.utcoffset() is not None:
         raise Rejected("has a time zone, which a NaiveDatetime does not store")
-    return (value - _NAIVE_EPOCH) // _MICROSECOND
+    return (value - LOCAL_EPOCH) // MICROSECOND
 
 
 def _write_duration(value: Any) -> dict[str, int]:
     if not isinstance(value, timedelta):
         raise wrong_type(value, "timedelta")
-    if _LONG_MIN <= (microseconds := value // _MICROSECOND) <= _LONG_MAX:
+    if LONG_MIN <= (microseconds := value // MICROSECOND) <= LONG_MAX:
         return {"microseconds": microseconds}
     raise Rejected("has more microseconds than fit into 64 bits")
 
@@ -218,7 +225,7 @@ _WRITERS: dict[Kind, Convert] = {
 
 
 def _decimal_writer(shape: DecimalShape) -> Convert:
-    scale, whole_digits = shape.scale, shape.precision - shape.scale
+    precision, scale = shape.precision, shape.scale
     advice = "declare more with Field(max_digits=, decimal_places=) or millstream.Digits"
 
     def write(value: Any) -> bytes:
@@ -228,12 +235,12 @@ def _decimal_writer(shape: DecimalShape) -> Convert:
             value = Decimal(value)
         if not value.is_finite():
             raise Rejected("must be a finite number")
-        if value and value.adjusted() >= whole_digits:
-            raise Rejected(f"has more than {whole_digits} digits before the point; {advice}")
-        scaled = value.scaleb(scale, _EXACT)
-        if (unscaled := int(scaled)) != scaled:
-            raise Rejected(f"has more than {scale} decimal places; round it, or {advice}")
-        return unscaled.to_bytes(unscaled.bit_length() // 8 + 1, "big", signed=True)
+        try:
+            return decimal_datum(value, precision, scale)
+        except DecimalPlacesError as error:
+            raise Rejected(f"{error}; round it, or {advice}") from None
+        except ValueError as error:
+            raise Rejected(f"{error}; {advice}") from None
 
     return write
 
@@ -313,13 +320,13 @@ def _kind_reader(writer: Mapping[str, Any], kind: Kind) -> Convert | None:
         case Kind.UUID, "fixed" if writer["size"] == 16:
             return lambda datum: UUID(bytes=datum)
         case Kind.DATE, "int" if logical == "date":
-            return lambda days: date.fromordinal(days + _EPOCH_DAY)
+            return lambda days: date.fromordinal(days + EPOCH_DAY)
         case Kind.DURATION, "record" if is_duration(writer):
-            return lambda datum: _MICROSECOND * datum["microseconds"]
+            return lambda datum: MICROSECOND * datum["microseconds"]
         case Kind.INSTANT, _ if logical in INSTANTS:
-            return _time_reader(_EPOCH, FRACTION_DIGITS[logical])
+            return _time_reader(EPOCH, FRACTION_DIGITS[logical])
         case Kind.NAIVE_DATETIME, _ if logical in LOCAL_TIMESTAMPS:
-            return _time_reader(_NAIVE_EPOCH, FRACTION_DIGITS[logical])
+            return _time_reader(LOCAL_EPOCH, FRACTION_DIGITS[logical])
         case Kind.TIME, _ if logical in TIMES_OF_DAY:
             return _time_of_day_reader(FRACTION_DIGITS[logical])
     return None
@@ -328,13 +335,13 @@ def _kind_reader(writer: Mapping[str, Any], kind: Kind) -> Convert | None:
 def _time_reader(epoch: datetime, digits: int) -> Convert:
     """Python's times have no nanoseconds, so those are dropped."""
     if digits == 6:
-        return lambda datum: epoch + _MICROSECOND * datum
+        return lambda datum: epoch + MICROSECOND * datum
     nanoseconds = 10 ** (9 - digits)
     return lambda datum: epoch + timedelta(0, 0, datum * nanoseconds // 1_000)
 
 
 def _time_of_day_reader(digits: int) -> Convert:
-    read_datetime = _time_reader(_NAIVE_EPOCH, digits)
+    read_datetime = _time_reader(LOCAL_EPOCH, digits)
     day = _DAY_S * 10**digits
 
     def read(datum: int) -> Any:
@@ -353,11 +360,11 @@ def _decimal_reader(writer: Mapping[str, Any], shape: DecimalShape) -> Convert:
     def read(datum: bytes) -> Decimal:
         if len(datum) > bytes_max:
             raise Rejected("has more digits than its schema allows")
-        value = Decimal(int.from_bytes(datum, "big", signed=True)).scaleb(exponent, _EXACT)
+        value = Decimal(int.from_bytes(datum, "big", signed=True)).scaleb(exponent, EXACT)
         if is_declared:
             return value
-        whole = value.to_integral_value(context=_EXACT)
-        return whole if whole == value else value.normalize(_EXACT)
+        whole = value.to_integral_value(context=EXACT)
+        return whole if whole == value else value.normalize(EXACT)
 
     return read
 

@@ -51,13 +51,9 @@ def stored_field(field: FieldShape) -> tuple[Shape, Any]:
 
 
 def schema_of(
-    root: RecordShape,
-    names: Mapping[str, str] | None = None,
-    narrow_ints: Container[str] = (),
-    *,
-    is_bare: bool = False,
+    root: RecordShape, names: Mapping[str, str] | None = None, narrow_ints: Container[str] = ()
 ) -> Any:
-    """Return a class's schema as JSON. A bare schema has only what determines the bytes.
+    """Return a class's schema as JSON.
 
     ``names`` replaces the names of records and enums. ``narrow_ints`` has the places at which an
     int has 32 bits, such as ``Order.id``, ``Order.sizes[]`` (list) or ``Order.stock{}`` (dict).
@@ -75,10 +71,10 @@ def schema_of(
                 return DURATION_SCHEMA
             case Scalar():
                 schema = shape.schema
-                return schema["type"] if is_bare or len(schema) == 1 else schema
+                return schema["type"] if len(schema) == 1 else schema
             case DecimalShape(precision, scale):
                 logical = {"logicalType": "decimal", "precision": precision, "scale": scale}
-                return "bytes" if is_bare else {"type": "bytes", **logical}
+                return {"type": "bytes", **logical}
             case ArrayShape(_, items):
                 return {"type": "array", "items": write(items, f"{place}[]")}
             case MapShape(_, values):
@@ -97,9 +93,9 @@ def schema_of(
     def write_field(field: FieldShape, place: str) -> dict[str, Any]:
         shape, default = stored_field(field)
         written = {"name": field.name, "type": write(shape, place)}
-        if not is_bare and default is not _NO_DEFAULT:
+        if default is not _NO_DEFAULT:
             written["default"] = default
-        if not is_bare and field.aliases:
+        if field.aliases:
             written["aliases"] = list(field.aliases)
         return written
 

@@ -1,4 +1,4 @@
-"""Builds the function that checks an object, and converts it to the values that fastavro writes."""
+"""Builds the function that checks an object, and converts it to Avro's primitive values."""
 
 from collections.abc import Mapping, Sequence, Set
 from datetime import date, datetime, time, timedelta

@@ -65,6 +65,8 @@ def test_dependencies_may_repeat_a_definition_but_not_change_it():
         return {"a": record("A", field("m", MONEY)), "b": record("B", field("m", money))}
 
     assert parse(source(["A", "B"], dependencies(MONEY | {"doc": "same"}))).text == '["A","B"]'
+    described = record("Money", field("cents", {"type": "long", "unit": "¢"}), namespace="shop")
+    assert not parse(source(["A", "B"], dependencies(described))).flaw
     with pytest.raises(InvalidSchemaError, match="different definition"):
         parse(source(["A", "B"], dependencies(MONEY | {"fields": []})))
 

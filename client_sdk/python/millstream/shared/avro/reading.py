@@ -1,24 +1,18 @@
-"""Parses the schema with which a record was written, and reads its primitive values.
+"""Reads the primitive values of a payload, with the schema that has written it.
 
 The registry has validated the schema. fastavro receives a *bare* form of it with the same bytes:
 it has no logical types, and each branch of a union is wrapped in a record whose only field is named
 by the branch's index. The result then shows which branch was written.
 """
 
-import json
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from io import BytesIO
 from itertools import count
 from typing import Any
 
+from millstream.shared.avro.schemas import PRIMITIVE_TYPES, Node
 from millstream.shared.avro.strictness import VarintCheck, strict
 
-#: A type of a writer's schema. References are replaced by the types that they name, so it may
-#: contain itself. A union has the type ``union``, and ``branches``.
-Node = dict[str, Any]
-
-_PRIMITIVES = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
 # Records that repeat each other double this number with each level, and still need no bytes.
 _EMPTY_VALUES_MAX = 1000
 
@@ -33,43 +27,6 @@ def import_fastavro() -> Any:
             "pip install 'millstream[avro]'"
         ) from None
     return fastavro
-
-
-def parse(text: str, dependencies: Iterable[str], *, is_partial: bool = False) -> Node:
-    """Parse a schema, after the schemas that define the names which it uses.
-
-    With ``is_partial``, a name without a definition has the type ``unknown``.
-    """
-    named: dict[str, Node] = defaultdict(lambda: {"type": "unknown"}) if is_partial else {}
-    for dependency in dependencies:
-        _parse(json.loads(dependency), "", named)
-    return _parse(json.loads(text), "", named)
-
-
-def _parse(schema: Any, namespace: str, named: dict[str, Node]) -> Node:
-    if isinstance(schema, list):
-        return {"type": "union", "branches": [_parse(one, namespace, named) for one in schema]}
-    if isinstance(schema, str):
-        if schema in _PRIMITIVES:
-            return {"type": schema}
-        return named.get(f"{namespace}.{schema}") or named[schema]
-    node: Node = dict(schema)
-    kind = node["type"] = "record" if schema["type"] == "error" else schema["type"]
-    if kind in ("record", "enum", "fixed"):
-        own, _, node["name"] = schema["name"].rpartition(".")
-        namespace = own or schema.get("namespace", namespace) or ""
-        named[f"{namespace}.{node['name']}".removeprefix(".")] = node
-        if kind == "record":
-            node["fields"] = [
-                {**field, "type": _parse(field["type"], namespace, named)}
-                for field in schema["fields"]
-            ]
-    elif kind in ("array", "map"):
-        part = "items" if kind == "array" else "values"
-        node[part] = _parse(schema[part], namespace, named)
-    elif kind not in _PRIMITIVES:
-        return _parse(kind, namespace, named)
-    return node
 
 
 def is_tagged(union: Node) -> bool:
@@ -124,7 +81,7 @@ def _bare_schema(root: Node) -> Any:
             return {"type": kind, "items": bare(node["items"])}
         if kind == "map":
             return {"type": kind, "values": bare(node["values"])}
-        if kind in _PRIMITIVES:
+        if kind in PRIMITIVE_TYPES:
             return kind
         if id(node) in names:
             return names[id(node)]
@@ -152,29 +109,3 @@ def _empty_values(node: Node, known: dict[int, int]) -> int:
         counts = [_empty_values(field["type"], known) for field in node["fields"]]
         known[id(node)] = 1 + sum(counts) if all(counts) else 0
     return known[id(node)]
-
-
-def is_recursive(root: Node) -> bool:
-    """True if a type contains itself, so that its values can have any depth."""
-    is_open: dict[int, bool] = {}
-
-    def has_cycle(node: Node) -> bool:
-        if id(node) not in is_open:
-            is_open[id(node)] = True
-            is_open[id(node)] = any(map(has_cycle, _parts(node)))
-        return is_open[id(node)]
-
-    return has_cycle(root)
-
-
-def _parts(node: Node) -> list[Node]:
-    match node["type"]:
-        case "record":
-            return [field["type"] for field in node["fields"]]
-        case "union":
-            return list(node["branches"])
-        case "array":
-            return [node["items"]]
-        case "map":
-            return [node["values"]]
-    return []
