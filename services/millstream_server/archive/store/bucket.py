@@ -11,9 +11,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from http.client import HTTPException
 from typing import TYPE_CHECKING
-from urllib.error import HTTPError
 from xml.etree.ElementTree import ParseError
 
 import structlog
@@ -26,6 +24,7 @@ from millstream_server.archive.store.bucket_clients import (
 from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ListedObject, ObjectHistory, ObjectStore
 from millstream_server.archive.store.location import StoreLocation
+from millstream_server.archive.store.signed_requests import StatusError
 from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.version_listing import UnsupportedListingError, VersionListing
@@ -122,9 +121,9 @@ class BucketStore(ObjectStore):
             return
         try:
             await self._threads.run(partial(uploads.abort, is_abandoned))
-        except (OSError, HTTPException, ParseError) as error:
+        except (OSError, ParseError) as error:
             # Many servers lack the listing, and many policies do not allow it.
-            is_rejected = isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES
+            is_rejected = isinstance(error, StatusError) and error.status in _NO_LISTING_STATUSES
             log = _log.info if is_rejected else _log.warning
             log("cannot abort abandoned multipart uploads", path=self.url, reason=str(error))
 
@@ -132,7 +131,7 @@ class BucketStore(ObjectStore):
         """Search S3's listing of versions. Return None if there is no such listing."""
 
         def search(listing: VersionListing) -> bool:
-            with suppress(HTTPError):  # This only saves the listing, and needs its own permission.
+            with suppress(StatusError):  # It only saves the listing, and needs its own permission.
                 if listing.was_never_versioned():
                     return False
             return any(listing.has_old_version(folder, until_ms) for folder in folders)
@@ -157,8 +156,8 @@ class BucketStore(ObjectStore):
             return await self._threads.run(partial(search, listing))
         except UnsupportedListingError:
             return None
-        except (OSError, HTTPException, ParseError, ValueError) as error:
-            if isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES:
+        except (OSError, ParseError, ValueError) as error:
+            if isinstance(error, StatusError) and error.status in _NO_LISTING_STATUSES:
                 return None
             message = f"cannot list the versions in {self.url}: {error}"
             raise StoreError(StoreErrorCause.FAILED, message) from None

@@ -4,29 +4,33 @@ import hashlib
 import hmac
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
-from urllib.error import HTTPError
+from functools import cache
 from urllib.parse import quote, urlsplit
-from urllib.request import HTTPRedirectHandler, Request, build_opener
 from xml.etree import ElementTree
 
 from millstream_server.archive.store.location import StoreLocation
+from millstream_server.runtime.network.http_client import request, tls_context
 
 _TIMEOUT_S = 10
+# Far more than a page of a listing, which has 1,000 entries.
+_RESPONSE_BYTES_MAX = 64 * 2**20
 _ALGORITHM = "AWS4-HMAC-SHA256"
 
 
-class _NoRedirects(HTTPRedirectHandler):
-    """A signed request must reach only its own server."""
+class StatusError(OSError):
+    """The server rejected or redirected a request. A signed request must not follow a redirect."""
 
-    def redirect_request(self, *_: object, **__: object) -> None:
-        return None
+    def __init__(self, status: int) -> None:
+        super().__init__(f"the server responded with the HTTP status {status}")
+        self.status = status
 
 
 class SignedRequests:
-    """``config`` must have access keys. The methods raise OSError, HTTPException and ParseError."""
+    """``config`` must have access keys. The methods raise OSError and ParseError."""
 
     def __init__(self, location: StoreLocation, config: Mapping[str, str]) -> None:
         self._config = config
+        self._tls = cache(tls_context)
         self._prefix = f"{location.path}/" if location.path else ""
         endpoint = config.get("endpoint", f"https://s3.{config['region']}.amazonaws.com")
         self._bucket_url = f"{endpoint}/{location.bucket}"
@@ -36,10 +40,17 @@ class SignedRequests:
         url = f"{self._bucket_url}/{quote(path)}" if path else self._bucket_url
         encoded = "&".join(f"{name}={quote(query[name], safe='')}" for name in sorted(query))
         headers = self._signed_headers(method, url, encoded)
-        request = Request(f"{url}?{encoded}", headers=headers, method=method)
-        with build_opener(_NoRedirects).open(request, timeout=_TIMEOUT_S) as response:
-            body: bytes = response.read()
-        return body
+        response = request(
+            method,
+            f"{url}?{encoded}",
+            headers,
+            tls=self._tls,
+            timeout_s=_TIMEOUT_S,
+            read_bytes=_RESPONSE_BYTES_MAX,
+        )
+        if response.status >= 300:
+            raise StatusError(response.status)
+        return response.body
 
     def _signed_headers(self, method: str, url: str, query: str) -> dict[str, str]:
         config = self._config
@@ -75,8 +86,8 @@ class MultipartUploads(SignedRequests):
             if path.startswith(self._prefix) and is_abandoned(path.removeprefix(self._prefix)):
                 try:
                     self.send("DELETE", path, {"uploadId": upload_id})
-                except HTTPError as error:
-                    if error.code != 404:  # Otherwise another process has aborted it.
+                except StatusError as error:
+                    if error.status != 404:  # Otherwise another process has aborted it.
                         raise
 
     def _listing(self) -> Iterator[tuple[str, str]]:

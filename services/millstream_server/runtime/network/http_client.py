@@ -1,4 +1,4 @@
-"""Sends a node's HTTP requests to other services: identity providers and alert destinations.
+"""Sends a node's HTTP requests to other services, such as identity providers and webhooks.
 
 Redirects are not followed, so a service cannot make the node read a file or call another server
 (CVE-2025-27817). A URL may be a secret, so no part of it appears in errors or in the log.

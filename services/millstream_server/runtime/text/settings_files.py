@@ -75,7 +75,7 @@ def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, 
 
 
 def _properties(text: str, source: str) -> Iterator[Setting]:
-    import javaproperties  # It imports urllib and XML, which would slow down every start.
+    import javaproperties  # It takes 50 ms, because it also imports urllib and XML.
 
     line = 1
     try:

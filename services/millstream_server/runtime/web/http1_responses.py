@@ -1,13 +1,14 @@
 """Encodes the responses of HTTP/1.1 (RFC 9112). This module does no I/O."""
 
 from functools import lru_cache
-from http.client import responses
+from http import HTTPStatus
 
 import h11
 
 from millstream.transport.header_fields import Fields
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+_PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _WITHOUT_BODY = (204, 304)
 _CLOSE = (b"connection", b"close")
 
@@ -60,7 +61,7 @@ def _head(
     """Return the head, the body's length if it is known, whether the body is chunked, and whether
     the connection closes after it."""
     valid = list(h11.Response(status_code=status, headers=list(fields)).headers)
-    lines = [b"HTTP/1.1 %d %s" % (status, responses.get(status, "").encode())]
+    lines = [b"HTTP/1.1 %d %s" % (status, _PHRASES.get(status, "").encode())]
     lines += [b"%s: %s" % field for field in valid if field != _CLOSE]
     length = b"0" if status in _WITHOUT_BODY else dict(valid).get(b"content-length")
     if is_chunked := length is None and may_chunk:
