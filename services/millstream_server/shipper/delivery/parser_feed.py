@@ -8,14 +8,15 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime
 from hashlib import blake2b
 from pathlib import Path
 
 import msgspec
 
-from millstream import Admin, MillstreamError, TimedOutError, UnavailableError, UnsupportedError
+from millstream import Admin, MillstreamError, TimedOutError, UnavailableError
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.compiled_rule import compiled_rule
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
@@ -93,7 +94,7 @@ class ParserFeed:
             if self._is_late and parsers != self._parsers:
                 self._warn(
                     "the cluster responded late, so ship read the lines before "
-                    f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ} without its new parsers; those lines "
+                    f"{format_timestamp(now_ms())} without its new parsers; those lines "
                     "may have other times, such as their arrival time, and may not be joined"
                 )
             self._is_late = False
@@ -105,12 +106,8 @@ class ParserFeed:
             self._is_closed.wait(_REFRESH_S)
 
     def _fetch(self, admin: Admin) -> ParserSet:
-        try:
-            listed = admin.list_parsers(topic=self._topic)
-        except UnsupportedError:  # An older cluster has no parsers.
-            return NO_PARSERS
         rules = []
-        for info in listed:
+        for info in admin.list_parsers(topic=self._topic):
             try:
                 rule = msgspec.json.decode(info.rule, type=ParserRule)
                 compiled_rule(rule)

@@ -1,9 +1,10 @@
 """Reports the problems of files and the journal as they occur, and the totals at the end."""
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from operator import attrgetter
 
+from millstream.shared.units.formats import format_timestamp
+from millstream.shared.wording import counted
 from millstream_server.cli.invocation.output import Output
 from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.runtime.text.control_characters import visible_lines
@@ -100,10 +101,5 @@ class ShipReport:
             output.note(f"to see them: millstream search {topic} --since {since} --until {until}")
 
 
-def counted(count: int, noun: str) -> str:
-    """Return a count with its noun: "1 file" or "2 files"."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
 def _iso(time_ms: int) -> str:
-    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return format_timestamp(time_ms - time_ms % 1000).replace(".000Z", "Z")

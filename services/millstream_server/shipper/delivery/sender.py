@@ -16,7 +16,6 @@ from millstream import (
     RejectedRecordError,
     TimedOutError,
     UnknownTopicError,
-    UnsupportedError,
 )
 from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream_server.cli.invocation.failures import CommandError, UsageError
@@ -201,7 +200,4 @@ class EntrySender:
 
 def _may_describe_configs(admin: Admin, topic: str) -> bool:
     """Asking first keeps a client that may only write from leaving denials in the audit log."""
-    try:
-        return "DESCRIBE_CONFIGS" in admin.describe_permissions(topics=[topic]).topics[topic]
-    except UnsupportedError:
-        return True  # A broker of version 0.4.0 cannot tell.
+    return "DESCRIBE_CONFIGS" in admin.describe_permissions(topics=[topic]).topics[topic]

@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from millstream_server.shipper.delivery.report import ShipReport, counted
+from millstream.shared.wording import counted
+from millstream_server.shipper.delivery.report import ShipReport
 from millstream_server.shipper.files.rotation import RotatedLog
 from millstream_server.shipper.files.rotation_rules import ABANDONED_S
 from millstream_server.shipper.files.source import FileSource

@@ -2,8 +2,8 @@
 
 ``positions.db`` has one row for each destination and live file, with a ``RotatedLogState`` as
 JSON. The table ``journal`` has journalctl's last cursor for each destination, and ``journal_boots``
-has the cursors of each boot, separated by spaces. Both are created on first use, and older versions
-ignore them. The format's version is SQLite's ``user_version``.
+has the cursors of each boot, separated by spaces. Both are created on first use. The format's
+version is SQLite's ``user_version``.
 """
 
 import fcntl

@@ -7,6 +7,7 @@ as a piece of a split line, and then in case a stack trace continues.
 
 from collections import deque
 
+from millstream.shared.wording import counted
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.encodings import UTF_8
@@ -14,7 +15,6 @@ from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntr
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.fields.split_lines import pieces_of
-from millstream_server.shipper.delivery.report import counted
 from millstream_server.shipper.delivery.sender import entry_space
 from millstream_server.shipper.files.context import ShipContext
 from millstream_server.shipper.files.store import PositionStore

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from millstream import Parser, UnavailableError, UnsupportedError
+from millstream import Parser, UnavailableError
 from millstream._admin.parsers.messages import parser_message
 from millstream_server.logs.parsers.definitions.definition import rule_of
 from millstream_server.logs.parsers.topic_parsers import encode_rule
@@ -61,7 +61,7 @@ def shipper(tmp_path):
 def test_a_start_during_an_outage_uses_the_last_parsers_of_its_topic(shipper):
     assert shipper.names([BILLING]) == shipper.names(OUTAGE) == ["billing"]
     assert shipper.names(OUTAGE, "logs.other") == []
-    assert shipper.names(UnsupportedError("older")) == shipper.names(OUTAGE) == []
+    assert shipper.names([]) == shipper.names(OUTAGE) == []
     assert not shipper.warnings
 
 
