@@ -1,27 +1,17 @@
 """Senders create missing log topics, and ``@logs`` searches all of them."""
 
-import json
-import re
-import shlex
-from functools import partial
-
 import pytest
 
 import millstream
-from millstream import Admin, NewTopic, Producer, UnknownTopicError, UnsupportedError
+from millstream import Admin, NewTopic, Producer, UnknownTopicError
 from millstream.testing import Cluster
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import Reason
 from millstream_server.cli.main import main
-from millstream_server.local_cluster import LocalCluster, ReservedPorts
-from millstream_server.local_cluster.plan import plan_cluster, port_count
-from tests.cluster.released import command, format_with, run_version, unpack_release
-from tests.cluster.shell import curl, refused_curl
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, request
 from tests.security.secured import error_from, secured_cluster
-from tests.waiting import wait_until
 
 # The defaults of `millstream serve`. A test cluster would otherwise create every topic.
 PRODUCTION = {"auto.create.topics.enable": False, "auto.create.log.topics.enable": True}
@@ -128,63 +118,3 @@ def test_a_kafka_producer_creates_a_log_topic_next_to_a_missing_topic(secured):
 def test_a_java_consumer_creates_no_log_topic(secured, client_id):
     with logged_in(secured.cluster.kafka_bootstrap, secured.admin_token, client_id) as client:
         assert codes(look_up(client, "logs.typo")) == {UNKNOWN_TOPIC}
-
-
-TOP = "search logs --count-by n --top 1"
-NEWER_COMMANDS = [
-    "search logs --stats sum(n)",
-    "fields logs",
-    "patterns logs",
-    """search logs '@pattern="Order <*> placed"'""",
-    """search logs 'NOT ("@pattern"="Order <*> placed")' --count""",
-    "search logs n===1",
-]
-
-
-@pytest.mark.full
-def test_a_broker_or_leader_of_0_3_0_is_reported_as_too_old(tmp_path, capfd):
-    old = unpack_release(tmp_path, "deac5b1e")
-
-    def run(words):
-        return main([*shlex.split(words), "-b", broker.address]), *capfd.readouterr()
-
-    def check_fails(words, message):
-        code, _, err = run(words)
-        assert code > 1, words
-        assert re.search(message, err), words
-
-    with ReservedPorts() as ports:
-        taken = ports.take_all([0] * port_count(1, 2, 1))
-        plan = plan_cluster(
-            tmp_path / "cluster", taken, cluster_id="old", metadata=1, brokers=2, coordinators=1
-        )
-        broker, _ = plan.with_role("broker")
-        with LocalCluster(plan, command=command, prepare=partial(format_with, old)) as cluster:
-            cluster.start()
-            cluster.wait_ready()
-            client = {"bootstrap_servers": broker.address}
-            with Admin(**client) as admin, Producer(**client) as producer:
-                admin.create_topics([NewTopic("logs", 2, 1)])
-                for n in range(10):
-                    line = {"message": f"Order {n} placed", "n": min(n, 1)}
-                    producer.send("logs", json.dumps(line), partition=n % 2)
-            with pytest.raises(UnsupportedError, match="@logs, which requires a broker newer"):
-                list(millstream.search("@logs", **client))
-            for words in (*NEWER_COMMANDS, TOP, "alert list", "alert create a logs --above 0"):
-                check_fails(words, r"version 0\.[34]\.0")
-            assert run("""search logs 'NOT "a === b @pattern=c"' --count""")[:2] == (0, "10\n")
-
-            cluster.kill(broker.name)
-            run_version(broker)
-            cluster.restart(broker.name)
-            cluster.wait_ready()
-            top = (0, '{"by":{"n":"1"},"count":9}\n')
-            wait_until(lambda: run(TOP)[:2] == top, lambda: str(run(TOP)), 0.2)
-            for words in NEWER_COMMANDS:
-                check_fails(words, "its leader has version 0.3.0")
-            # The SDK may send these calls to either broker.
-            rule = {"name": "a", "topics": ["logs"], "kind": "ALERT_KIND_THRESHOLD"}
-            error = refused_curl(broker.address, "AlertService/ApplyAlerts", {"rules": [rule]})
-            assert "upgrade all nodes" in error
-            [tested] = curl(broker.address, "AlertService/TestAlertRule", {"rule": rule})
-            assert re.search("is incomplete.*leader must be upgraded", str(tested["warnings"]))

@@ -298,6 +298,7 @@ class FakeBroker:
         entry = RawFetchedPartition(
             topic_id=key[0], partition=key[1], token=token, error=error, batches=run
         )
+        entry.cost_bytes = sum(len(frame(batch)) for batch in run)
         if log is not None:
             entry.high_watermark = log.end
             entry.log_start_offset = log.start

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 import millstream
-from millstream import Acl, Admin, AlertRule, SavedSearch, UnsupportedError
+from millstream import Admin, AlertRule, SavedSearch
 from millstream.v1.broker_service_pb2 import PublishRequest
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import Reason
@@ -171,19 +171,6 @@ def test_a_saved_search_without_named_topics_is_shared_with_colleagues(secured, 
     assert visible("operator", "@logs") == {"all", "logs", "mixed", "official"}
     assert visible("other-team", "logs.secret") == {"official"}
     assert visible("nobody") == set()
-
-
-def test_a_rule_for_logs_is_rejected_until_the_upgrade_is_final(tmp_path):
-    with (
-        secured_cluster(tmp_path, 1, {"metadata.version.max": 9}) as held,
-        Admin(bootstrap_servers=held.addresses, token=held.admin_token) as admin,
-    ):
-        error = error_from(lambda: held.add_acls(acl("a", "READ", "topic:@logs", deny=True)))
-        assert error.reason is Reason.UNSUPPORTED
-        assert "metadata.version.max=9" in error.message
-        with pytest.raises(UnsupportedError, match="or name each topic or prefix"):
-            admin.create_acls([Acl("User:a", "READ", "TOPIC", "@logs", permission="DENY")])
-        assert admin.list_acls() == []
 
 
 def test_sql_sees_only_readable_topics_and_says_that_others_are_left_out(run, narrow):

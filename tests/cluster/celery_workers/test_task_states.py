@@ -60,7 +60,7 @@ def test_a_worker_discards_revoked_tasks_and_fails_dead_letters_from_before_its_
 
 @pytest.mark.full
 @pytest.mark.parametrize("pool", ["prefork", "solo", "threads", "gevent"])
-def test_a_worker_stores_the_revocations_of_an_older_sender(deploy, pool, monkeypatch):
+def test_a_worker_stores_the_revocations_of_a_sender_that_does_not(deploy, pool, monkeypatch):
     monkeypatch.setattr("millstream.celery._revocation_topic.keys_of_command", lambda *_: [])
     site = deploy(task_annotations={"mark": {"rate_limit": "100/s"}})
     first = site.start_worker("--pool", pool, "--without-mingle")

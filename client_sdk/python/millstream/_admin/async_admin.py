@@ -466,7 +466,7 @@ class AsyncAdmin:
             validate_only: Return the result without changing anything.
 
         Raises InvalidCommitOffsetError if the committed offset differs, or if the new offset is
-        beyond the end of the log. Raises UnsupportedError below metadata version 17.
+        beyond the end of the log.
         """
         return await _skips.reset_partition(
             self._operation(), group_id, partition, position, if_committed, validate_only
@@ -1231,8 +1231,7 @@ class AsyncAdmin:
         clears ``PolicyInfo.unconfirmed``, so first look at the effect with ``test_policy``.
 
         To edit a stored policy, pass ``revisions={info.name: info.revision}``. If it was changed or
-        deleted since you read it, the call changes nothing and raises VersionConflictError. The
-        revision 0, which a cluster reports until its upgrade from 0.5.0 is finished, is ignored.
+        deleted since you read it, the call changes nothing and raises VersionConflictError.
         """
         return await _policies.apply_policies(
             self._operation(timeout),

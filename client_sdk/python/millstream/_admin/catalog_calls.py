@@ -1,33 +1,24 @@
 """The steps that the calls for alerts, dashboards, parsers, policies, queues and schemas share."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from google.protobuf.message import Message
 
 from millstream._admin.alerts.messages import build
 from millstream._admin.operation import Operation
-from millstream._errors import InvalidRequestError, QuerySyntaxError, UnsupportedError
+from millstream._errors import InvalidRequestError, QuerySyntaxError
 from millstream.shared.rpc_method import Method
 
 
-class Feature(NamedTuple):
-    """Something that older brokers lack. ``name`` is a plural, such as ``parsers``."""
-
-    name: str
-    last_version_without: str
-
-
 async def call_for[Q: Message, R: Message](
-    feature: Feature,
     operation: Operation,
     method: Method[Q, R],
     group: str | None = None,
     /,
     **values: Any,
 ) -> R:
-    """Call a method with these fields. If the broker is too old, the error names the feature.
-    With a ``group``, the call goes to its coordinator."""
+    """Call a method with these fields. With a ``group``, the call goes to its coordinator."""
     try:
         request = build(method.request, **values)
         if group is None:
@@ -37,17 +28,10 @@ async def call_for[Q: Message, R: Message](
         if "position" not in error.details:
             raise
         raise QuerySyntaxError(error.message, details=error.details) from None
-    except UnsupportedError as error:
-        if "retry" in error.details:  # a node that has the service explains the problem itself
-            raise
-        raise UnsupportedError(
-            f"{feature.name} need brokers that are newer than version "
-            f"{feature.last_version_without} ({error.message})"
-        ) from None
 
 
 def known_revisions(revisions: Mapping[str, int] | None) -> dict[str, int]:
-    """Omit the zeros that a broker of version 0.5.0 lists, because it would reject the field."""
+    """Omit the revision 0, which sets no condition. Raises InvalidRequestError."""
     if not isinstance(revisions, Mapping | None):
         raise InvalidRequestError("revisions must map the name of each item to its revision")
     return {name: revision for name, revision in (revisions or {}).items() if revision}

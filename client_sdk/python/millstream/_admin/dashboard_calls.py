@@ -5,14 +5,13 @@ from dataclasses import asdict, fields
 from typing import Any
 
 from millstream._admin.alerts.messages import build
-from millstream._admin.catalog_calls import Feature, call_for, known_revisions
+from millstream._admin.catalog_calls import call_for, known_revisions
 from millstream._admin.dashboards.types import Dashboard, DashboardChange, DashboardPanel
 from millstream._admin.operation import Operation
 from millstream._errors import InvalidRequestError
 from millstream.shared.rpc_method import method_of
 from millstream.v1 import dashboard_service_pb2 as pb
 
-_DASHBOARDS = Feature("dashboards", "0.4.0")
 _APPLY = method_of(pb.ApplyDashboardsRequest, pb.ApplyDashboardsResponse)
 _LIST = method_of(pb.ListDashboardsRequest, pb.ListDashboardsResponse)
 # A retry would fail if the first attempt has succeeded.
@@ -42,7 +41,6 @@ async def apply_dashboards(
             f"the dashboard {min(surplus)!r} has a revision, but no definition"
         )
     response = await call_for(
-        _DASHBOARDS,
         operation,
         _APPLY_ONCE if create_only or revisions else _APPLY,
         dashboards=messages,
@@ -57,7 +55,7 @@ async def apply_dashboards(
 
 async def list_dashboards(operation: Operation, name: str = "") -> list[Dashboard]:
     """Return the dashboards that the client may see, or the one with a name."""
-    response = await call_for(_DASHBOARDS, operation, _LIST, name=name)
+    response = await call_for(operation, _LIST, name=name)
     return [
         Dashboard(**{**_values(Dashboard, message), "panels": map(_panel, message.panels)})
         for message in response.dashboards
@@ -73,7 +71,7 @@ async def describe_dashboard(operation: Operation, name: str) -> Dashboard:
 
 async def delete_dashboard(operation: Operation, name: str, revision: int) -> None:
     """Delete a dashboard."""
-    await call_for(_DASHBOARDS, operation, _DELETE, name=name, revision=revision)
+    await call_for(operation, _DELETE, name=name, revision=revision)
 
 
 def _dashboard_message(dashboard: Dashboard, revision: int) -> pb.Dashboard:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 class HealthFinding:
     """A problem of the cluster. ``node_ids`` is empty if the problem is not that of a node.
     ``advisory`` is true if nothing has failed, but a setting, for example, needs attention.
-    ``code``, such as "NODE_DOWN", identifies the kind of problem. It is empty with a 0.3.0 broker.
+    ``code``, such as "NODE_DOWN", identifies the kind of problem.
     """
 
     status: str
@@ -20,8 +20,7 @@ class HealthFinding:
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
     """The health of a cluster. ``status`` is "OK", "WARNING" or "CRITICAL". Brokers and
-    coordinators are counted only while they are up. The optional counts are None with a 0.3.0
-    broker."""
+    coordinators are counted only while they are up."""
 
     status: str
     findings: tuple[HealthFinding, ...]

@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping
 
 from millstream._admin.catalog_calls import (
-    Feature,
     actions_by_name,
     call_for,
     known_revisions,
@@ -17,7 +16,6 @@ from millstream._errors import UnknownResourceError
 from millstream.shared.rpc_method import method_of
 from millstream.v1 import parser_service_pb2 as pb
 
-_FEATURE = Feature("parsers", "0.4.0")
 _APPLY = method_of(pb.ApplyParsersRequest, pb.ApplyParsersResponse)
 _LIST = method_of(pb.ListParsersRequest, pb.ListParsersResponse)
 _TEST = method_of(pb.TestParserRequest, pb.TestParserResponse)
@@ -39,7 +37,6 @@ async def apply_parsers(
     definitions = list(map(messages.parser_message, parsers))
     revisions = known_revisions(revisions)
     response = await call_for(
-        _FEATURE,
         operation,
         _APPLY_ONCE if create_only or revisions else _APPLY,
         parsers=definitions,
@@ -53,7 +50,7 @@ async def apply_parsers(
 
 async def list_parsers(operation: Operation, topic: str) -> list[ParserInfo]:
     """Return the visible parsers of one topic or of all topics."""
-    response = await call_for(_FEATURE, operation, _LIST, topic=topic)
+    response = await call_for(operation, _LIST, topic=topic)
     return list(map(messages.info_of, response.parsers))
 
 
@@ -77,7 +74,6 @@ async def test_parser(
     if isinstance(parser, str):
         parser = (await describe_parser(operation, parser)).parser
     response = await call_for(
-        _FEATURE,
         operation,
         _TEST,
         parser=messages.parser_message(parser),
@@ -91,16 +87,16 @@ async def test_parser(
 async def preview_parsers(operation: Operation, parsers: Iterable[Parser]) -> list[PolicyEffect]:
     """Return the effect on policies of creating and replacing parsers."""
     definitions = list(map(messages.parser_message, parsers))
-    response = await call_for(_FEATURE, operation, _APPLY, parsers=definitions, validate_only=True)
+    response = await call_for(operation, _APPLY, parsers=definitions, validate_only=True)
     return list(map(messages.effect_of, response.policy_effects))
 
 
 async def preview_parser_deletion(operation: Operation, name: str) -> list[PolicyEffect]:
     """Return the effect on policies of deleting a parser."""
-    response = await call_for(_FEATURE, operation, _PREVIEW_DELETION, name=name, validate_only=True)
+    response = await call_for(operation, _PREVIEW_DELETION, name=name, validate_only=True)
     return list(map(messages.effect_of, response.policy_effects))
 
 
 async def delete_parser(operation: Operation, name: str, revision: int) -> None:
     """Delete a parser."""
-    await call_for(_FEATURE, operation, _DELETE, name=name, revision=revision)
+    await call_for(operation, _DELETE, name=name, revision=revision)

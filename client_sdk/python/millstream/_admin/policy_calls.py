@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping
 
 from millstream._admin.catalog_calls import (
-    Feature,
     actions_by_name,
     call_for,
     known_revisions,
@@ -12,14 +11,11 @@ from millstream._admin.catalog_calls import (
 from millstream._admin.operation import Operation
 from millstream._admin.policies import messages
 from millstream._admin.policies.types import Policy, PolicyChanges, PolicyInfo, PolicyTrial
-from millstream._admin.quorum import WITHOUT_DURATION, describe_quorum
 from millstream._client.moments import Time, time_text
-from millstream._errors import PermissionDeniedError, UnknownResourceError, UnsupportedError
-from millstream._search.newer_terms import has_duration
+from millstream._errors import UnknownResourceError
 from millstream.shared.rpc_method import method_of
 from millstream.v1 import policy_service_pb2 as pb
 
-_FEATURE = Feature("policies", "0.4.0")
 _LIST = method_of(pb.ListPoliciesRequest, pb.ListPoliciesResponse)
 _HASH = method_of(pb.HashValueRequest, pb.HashValueResponse)
 # A test searches all lines of its time range, and a change waits for every broker.
@@ -44,12 +40,7 @@ async def apply_policies(
     """Create and replace policies atomically."""
     definitions = list(map(messages.policy_message, policies))
     revisions = known_revisions(revisions)
-    if confirm:
-        await _check_upgraded(operation, "confirmations of policies")
-    elif any(has_duration(definition.where, ()) for definition in definitions):
-        await _check_upgraded(operation, "policies with @duration_ms")
     response = await call_for(
-        _FEATURE,
         operation,
         _APPLY_ONCE if create_only or revisions else _APPLY,
         policies=definitions,
@@ -65,13 +56,13 @@ async def apply_policies(
 
 async def list_policies(operation: Operation) -> list[PolicyInfo]:
     """Return the visible policies."""
-    response = await call_for(_FEATURE, operation, _LIST)
+    response = await call_for(operation, _LIST)
     return [messages.info_of(stored, response.warnings) for stored in response.policies]
 
 
 async def list_detectors(operation: Operation) -> dict[str, str]:
     """Return the description of each built-in detector."""
-    response = await call_for(_FEATURE, operation, _LIST)
+    response = await call_for(operation, _LIST)
     return {detector.name: detector.description for detector in response.detectors}
 
 
@@ -95,7 +86,6 @@ async def test_policy(
     if isinstance(policy, str):
         policy = (await describe_policy(operation, policy)).policy
     response = await call_for(
-        _FEATURE,
         operation,
         _TEST,
         policy=messages.policy_message(policy),
@@ -108,23 +98,9 @@ async def test_policy(
 
 async def delete_policy(operation: Operation, name: str, revision: int) -> None:
     """Delete a policy."""
-    await call_for(_FEATURE, operation, _DELETE, name=name, revision=revision)
+    await call_for(operation, _DELETE, name=name, revision=revision)
 
 
 async def hash_value(operation: Operation, name: str, value: str) -> str:
     """Return the text with which a policy replaces a value."""
-    return (await call_for(_FEATURE, operation, _HASH, name=name, value=value)).replacement
-
-
-async def _check_upgraded(operation: Operation, features: str) -> None:
-    """Raise UnsupportedError if a broker of version 0.5.0 could accept a change and misread it."""
-    try:
-        version = (await describe_quorum(operation)).metadata_version
-    except PermissionDeniedError:
-        return  # A newer broker still checks the version itself.
-    if version in WITHOUT_DURATION:
-        raise UnsupportedError(
-            f"the cluster's upgrade is unfinished: {features} need metadata version "
-            f"{WITHOUT_DURATION.stop}, but it has version {version}. Upgrade all nodes, and check "
-            "their metadata.version.max"
-        )
+    return (await call_for(operation, _HASH, name=name, value=value)).replacement

@@ -7,7 +7,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from millstream._admin.alerts.messages import build
-from millstream._admin.catalog_calls import Feature, call_for
+from millstream._admin.catalog_calls import call_for
 from millstream._admin.offsets import position_of
 from millstream._admin.operation import Operation, raise_failures
 from millstream._admin.queue_types import (
@@ -27,12 +27,10 @@ from millstream.shared.rpc_method import Method
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import queue_service_pb2 as pb
 
-_QUEUES = Feature("queues", "0.4.0")
-
 
 async def list_queues(operation: Operation) -> QueueReport:
     """Return the queues of all coordinators."""
-    response = await call_for(_QUEUES, operation, methods.LIST_QUEUES)
+    response = await call_for(operation, methods.LIST_QUEUES)
     return QueueReport(tuple(map(_queue, response.queues)), tuple(response.problems))
 
 
@@ -143,7 +141,7 @@ async def delete_queue(operation: Operation, group_id: str, topics: Iterable[str
 async def _call[Q: Message, R: Message](
     operation: Operation, method: Method[Q, R], group_id: str, **values: Any
 ) -> R:
-    return await call_for(_QUEUES, operation, method, group_id, group_id=group_id, **values)
+    return await call_for(operation, method, group_id, group_id=group_id, **values)
 
 
 def _queue(queue: pb.Queue) -> QueueInfo:

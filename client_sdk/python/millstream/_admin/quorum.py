@@ -1,37 +1,12 @@
 """Admin operations on the metadata quorum."""
 
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
-
 from millstream._admin.operation import Operation
 from millstream._admin.types import QuorumDescription, QuorumNodeInfo
 from millstream._client import methods
-from millstream._errors import PermissionDeniedError, TimedOutError, UnsupportedError
-from millstream._search.newer_terms import has_positions
+from millstream._errors import TimedOutError
 from millstream.v1 import metadata_service_pb2 as pb
 
 _PAUSE_MS = 100
-
-#: The metadata versions with which a broker may accept ``@duration_ms``, but not know it.
-WITHOUT_DURATION = range(7, 16)
-# The same for ``@partition``, ``@offset`` and ``@record``.
-_WITHOUT_POSITIONS = range(17)
-
-
-async def check_positions(call: Callable[..., Awaitable[Any]], queries: Iterable[str]) -> None:
-    """Raise UnsupportedError if a broker could take the positions in a query for missing fields.
-    ``call`` sends a request to any broker."""
-    if not any(map(has_positions, queries)):
-        return
-    try:
-        quorum = await call(methods.DESCRIBE_QUORUM, pb.DescribeQuorumRequest())
-    except PermissionDeniedError:
-        return  # A newer broker still checks the version itself.
-    if quorum.metadata_version in _WITHOUT_POSITIONS:
-        raise UnsupportedError(
-            "@partition, @offset and @record need all nodes to be newer than version 0.6.0: "
-            "upgrade them, and check their metadata.version.max"
-        )
 
 
 async def describe_quorum(operation: Operation) -> QuorumDescription:

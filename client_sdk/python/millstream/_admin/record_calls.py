@@ -5,7 +5,7 @@ from types import EllipsisType
 from typing import Any
 
 from millstream._admin.alerts.messages import build
-from millstream._admin.catalog_calls import Feature, call_for
+from millstream._admin.catalog_calls import call_for
 from millstream._admin.operation import Operation
 from millstream._admin.record_types import (
     RecordCopy,
@@ -19,7 +19,6 @@ from millstream.shared.rpc_method import method_of
 from millstream.v1 import record_service_pb2 as pb
 from millstream.v1.record_pb2 import Header
 
-_FEATURE = Feature("the calls for single records and readers", "0.6.0")
 _DESCRIBE = method_of(pb.DescribeRecordRequest, pb.DescribeRecordResponse)
 _LIST_READERS = method_of(pb.ListReadersRequest, pb.ListReadersResponse)
 _PREVIEW = method_of(pb.ResendRecordRequest, pb.ResendRecordResponse)
@@ -30,12 +29,12 @@ _RESEND = method_of(pb.ResendRecordRequest, pb.ResendRecordResponse, idempotent=
 async def list_readers(operation: Operation, topics: Iterable[str]) -> TopicReaders:
     """Return the readers of these topics, or of all topics."""
     names = [topics] if isinstance(topics, str) else list(topics)
-    return _readers((await call_for(_FEATURE, operation, _LIST_READERS, topics=names)).readers)
+    return _readers((await call_for(operation, _LIST_READERS, topics=names)).readers)
 
 
 async def describe_record(operation: Operation, place: RecordPlace) -> RecordDescription:
     """Return the content of an offset."""
-    response = await call_for(_FEATURE, operation, _DESCRIBE, **place._asdict())
+    response = await call_for(operation, _DESCRIBE, **place._asdict())
     record = None
     if response.HasField("record"):
         found = response.record
@@ -69,7 +68,6 @@ async def resend_record(
     """Describe the copy of a record, and append it unless ``validate_only`` is set."""
     pairs = set_headers.items() if isinstance(set_headers, Mapping) else set_headers
     response = await call_for(
-        _FEATURE,
         operation,
         _PREVIEW if validate_only else _RESEND,
         **place._asdict(),

@@ -1,22 +1,16 @@
 """Admin operations on replicas: leader elections and partition reassignments."""
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from millstream._admin.cluster import describe_cluster
-from millstream._admin.longest_logs import find_longest_logs
 from millstream._admin.operation import Operation, raise_failures
-from millstream._admin.quorum import describe_quorum
 from millstream._admin.topics import LINEARIZABLE, list_topics, resolve
 from millstream._admin.types import PartitionReassignments, ReassignmentInfo
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
 from millstream._errors import (
-    ElectionNotNeededError,
     InvalidRequestError,
     MillstreamError,
-    UnsupportedError,
 )
 from millstream._errors.status import from_reason
 from millstream.v1 import errors_pb2
@@ -26,8 +20,6 @@ _KINDS = {"preferred": pb.ELECTION_KIND_PREFERRED, "unclean": pb.ELECTION_KIND_U
 # The maximum number of partitions in one request.
 _PARTITIONS_PER_CALL = 1_000
 _PAGE_SIZE = 1_000
-# From this release on, controllers compare logs and can validate elections.
-_COMPARING_RELEASE = (0, 6)
 
 Targets = Mapping[TopicPartition, "Sequence[int] | int | None"]
 
@@ -41,31 +33,13 @@ async def elect_leaders(
     """Elect leaders for the given partitions, or for all that need one, and return the leaders."""
     if kind not in _KINDS:
         raise InvalidRequestError(f"kind {kind!r} is neither preferred nor unclean")
-    is_older = (kind == "unclean" or validate_only) and await _has_older_nodes(operation)
-    if is_older and validate_only:
-        # The oldest releases would ignore the field, and hold the election.
-        raise UnsupportedError("validating an election needs release 0.6.0 or later on all nodes")
     request = pb.ElectLeadersRequest(kind=_KINDS[kind], validate_only=validate_only)
     if partitions is None:
-        elected = await _elect_longest_logs(operation, request) if is_older else {}
-        return elected | await _elect_all(operation, request)
+        return await _elect_all(operation, request)
     chosen = partitions if isinstance(partitions, Mapping) else dict.fromkeys(partitions)
-    if is_older:
-        undecided = {tp for tp, replica_id in chosen.items() if replica_id is None}
-        chosen = {**chosen, **await find_longest_logs(operation, undecided)}
     elected, failures = await _elect_chosen(operation, request, chosen)
     raise_failures(failures)
     return elected
-
-
-async def _has_older_nodes(operation: Operation) -> bool:
-    """Return True if a running node may have a release before ``_COMPARING_RELEASE``."""
-    nodes = (await describe_cluster(operation)).nodes
-    voters = (await describe_quorum(operation)).nodes
-    versions = [node.version for node in nodes if node.version and not node.fenced]
-    versions += [voter.version for voter in voters if voter.version]
-    releases = [tuple(map(int, re.findall(r"\d+", version)[:2])) for version in versions]
-    return min(releases, default=()) < _COMPARING_RELEASE
 
 
 async def _elect_chosen(
@@ -113,22 +87,6 @@ async def _elect_all(
         # If nothing changed, another call will not change anything either.
         if not response.remaining or not response.results:
             return elected
-
-
-async def _elect_longest_logs(
-    operation: Operation, request: pb.ElectLeadersRequest
-) -> dict[TopicPartition, int]:
-    """Give all leaderless partitions to their longest logs, unless they find a leader meanwhile."""
-    longest = await find_longest_logs(operation, None)
-    elected, failures = await _elect_chosen(operation, request, longest)
-    raise_failures(
-        {
-            tp: error
-            for tp, error in failures.items()
-            if not isinstance(error, ElectionNotNeededError)
-        }
-    )
-    return elected
 
 
 async def _elect(

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 from uuid import UUID
 
-from millstream._admin.catalog_calls import Feature, call_for
+from millstream._admin.catalog_calls import call_for
 from millstream._admin.operation import Operation
 from millstream._admin.schemas import messages
 from millstream._admin.schemas.types import (
@@ -22,8 +22,6 @@ from millstream._admin.schemas.types import (
 from millstream._client import schema_methods as methods
 from millstream._errors import InvalidRequestError
 
-_FEATURE = Feature("schemas", "0.6.0")
-
 
 async def register_schema(
     operation: Operation,
@@ -36,7 +34,6 @@ async def register_schema(
 ) -> SchemaRegistration:
     """Add a schema to a subject, unless the subject has it."""
     response = await call_for(
-        _FEATURE,
         operation,
         methods.REGISTER_SCHEMA,
         subject=subject,
@@ -54,7 +51,7 @@ async def look_up_schema(
     """Return the version of a subject that has a schema."""
     content = messages.schema_message(schema)
     response = await call_for(
-        _FEATURE, operation, methods.LOOK_UP_SCHEMA, subject=subject, schema=content, **options
+        operation, methods.LOOK_UP_SCHEMA, subject=subject, schema=content, **options
     )
     return messages.version_of(response.version)
 
@@ -70,7 +67,6 @@ async def check_schema(
 ) -> SchemaCheck:
     """Test whether a schema could be registered."""
     response = await call_for(
-        _FEATURE,
         operation,
         methods.CHECK_SCHEMA,
         subject=subject,
@@ -91,7 +87,7 @@ async def describe_schema(
         {"id": key} if isinstance(key, int) else {"guid": messages.guid_bytes(key)}
     )
     response = await call_for(
-        _FEATURE, operation, methods.GET_SCHEMA, include_versions=True, **named, **options
+        operation, methods.GET_SCHEMA, include_versions=True, **named, **options
     )
     return messages.info_of(response)
 
@@ -102,7 +98,7 @@ async def describe_schema_version(
     """Return one version of a subject."""
     number = messages.version_number(version)
     response = await call_for(
-        _FEATURE, operation, methods.GET_SCHEMA_VERSION, subject=subject, version=number, **options
+        operation, methods.GET_SCHEMA_VERSION, subject=subject, version=number, **options
     )
     return SchemaVersionInfo(
         messages.version_of(response.version),
@@ -116,9 +112,7 @@ async def list_subjects(operation: Operation, **filters: Any) -> list[SubjectInf
     subjects: dict[str, SubjectInfo] = {}
     token = ""
     while True:
-        page = await call_for(
-            _FEATURE, operation, methods.LIST_SUBJECTS, page_token=token, **filters
-        )
+        page = await call_for(operation, methods.LIST_SUBJECTS, page_token=token, **filters)
         for part in map(messages.subject_of, page.subjects):
             earlier = subjects[part.name].versions if part.name in subjects else ()
             subjects[part.name] = replace(part, versions=earlier + part.versions)
@@ -139,7 +133,6 @@ async def delete_schemas(
 ) -> list[int]:
     """Delete one version, or all for None, and return their numbers."""
     response = await call_for(
-        _FEATURE,
         operation,
         methods.DELETE_SCHEMAS,
         subject=subject,
@@ -151,7 +144,7 @@ async def delete_schemas(
 
 async def describe_schema_settings(operation: Operation, subject: str) -> SchemaSettingsInfo:
     """Return the settings of a subject or of the registry."""
-    response = await call_for(_FEATURE, operation, methods.GET_SCHEMA_SETTINGS, subject=subject)
+    response = await call_for(operation, methods.GET_SCHEMA_SETTINGS, subject=subject)
     return SchemaSettingsInfo(
         messages.settings_of(response.own), messages.settings_of(response.effective)
     )
@@ -162,7 +155,6 @@ async def alter_schema_settings(
 ) -> SchemaSettings:
     """Change settings, and return the values that apply now."""
     response = await call_for(
-        _FEATURE,
         operation,
         methods.ALTER_SCHEMA_SETTINGS,
         subject=subject,
@@ -177,7 +169,6 @@ async def import_schemas(
 ) -> int:
     """Add versions with their ids, and return the number of new ones."""
     response = await call_for(
-        _FEATURE,
         operation,
         methods.IMPORT_SCHEMAS,
         versions=list(map(messages.version_message, versions)),

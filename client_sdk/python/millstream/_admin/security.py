@@ -6,7 +6,6 @@ from dataclasses import asdict
 from typing import Any
 
 from millstream._admin.operation import Operation
-from millstream._admin.quorum import describe_quorum
 from millstream._admin.security_types import (
     AccessDecision,
     Acl,
@@ -22,7 +21,7 @@ from millstream._admin.security_types import (
 )
 from millstream._client import methods
 from millstream._client.config_values import in_unit
-from millstream._errors import InvalidConfigError, InvalidRequestError, UnsupportedError
+from millstream._errors import InvalidConfigError, InvalidRequestError
 from millstream.shared.secrets import is_utf8
 from millstream.shared.units import unit_of
 from millstream.v1 import security_service_pb2 as pb
@@ -38,8 +37,6 @@ _MECHANISMS = {
     pb.SCRAM_MECHANISM_SHA_256: "SCRAM-SHA-256",
     pb.SCRAM_MECHANISM_SHA_512: "SCRAM-SHA-512",
 }
-_LOG_TOPICS = "@logs"
-_LOG_TOPICS_METADATA_VERSION = 10
 _LIFETIME_MS_MAX = 2**64 - 1
 
 
@@ -164,24 +161,7 @@ async def create_acls(operation: Operation, acls: Iterable[Acl]) -> list[Acl]:
     request = pb.CreateAclsRequest(acls=[_message(acl) for acl in acls])
     if not request.acls:
         return []
-    topics = [
-        acl.resource_name for acl in request.acls if acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC
-    ]
-    if _LOG_TOPICS in topics:
-        await _check_log_topics_supported(operation)
     return [_acl(acl) for acl in (await operation.call(methods.CREATE_ACLS, request)).created]
-
-
-async def _check_log_topics_supported(operation: Operation) -> None:
-    """Raise UnsupportedError if the cluster may have nodes of version 0.4.0 or older. Their
-    controller would accept an ACL for ``@logs``, and they would apply it to no topic."""
-    version = (await describe_quorum(operation)).metadata_version
-    if version < _LOG_TOPICS_METADATA_VERSION:
-        raise UnsupportedError(
-            f"an ACL for {_LOG_TOPICS} needs metadata version {_LOG_TOPICS_METADATA_VERSION}, but "
-            f"the cluster is at version {version}: start and upgrade all nodes, and check their "
-            "metadata.version.max, or name each topic or prefix"
-        )
 
 
 async def delete_acls(

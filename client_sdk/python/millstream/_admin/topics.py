@@ -10,8 +10,7 @@ from millstream._admin.types import (
 )
 from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
-from millstream._errors import InvalidConfigError, UnknownTopicError, UnsupportedError
-from millstream.shared.units import without_unit
+from millstream._errors import InvalidConfigError, UnknownTopicError
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
@@ -39,7 +38,7 @@ async def create_topics(
                 name=topic.name,
                 partition_count=topic.partitions,
                 replication_factor=topic.replication_factor,
-                configs={key: _config_text(key, value) for key, value in topic.configs.items()},
+                configs={key: _config_text(value) for key, value in topic.configs.items()},
                 validate_only=validate_only,
             ),
         )
@@ -148,13 +147,10 @@ async def preview_retention(
     """Estimate what a change of a topic's settings, or the pending defaults, would delete."""
     request = monitoring_pb.PreviewRetentionRequest(
         topic=topic,
-        set={key: _config_text(key, value) for key, value in changes.items() if value is not None},
+        set={key: _config_text(value) for key, value in changes.items() if value is not None},
         unset=[key for key, value in changes.items() if value is None],
     )
-    try:
-        response = await operation.call(methods.PREVIEW_RETENTION, request)
-    except UnsupportedError:
-        raise UnsupportedError("a preview of retention needs brokers of 0.4.0 or later") from None
+    response = await operation.call(methods.PREVIEW_RETENTION, request)
     return RetentionPreview(
         tuple(
             TopicDeletion(
@@ -218,9 +214,7 @@ async def alter_configs(
                 request_id=request_id,
                 topic=name,
                 set={
-                    key: _config_text(key, value)
-                    for key, value in wanted.items()
-                    if value is not None
+                    key: _config_text(value) for key, value in wanted.items() if value is not None
                 },
                 unset=[key for key, value in wanted.items() if value is None],
                 validate_only=validate_only,
@@ -230,9 +224,8 @@ async def alter_configs(
     await for_each(changes, alter)
 
 
-def _config_text(key: str, value: object) -> str:
-    # Brokers up to 0.4.0 accept no units.
-    return str(value).lower() if isinstance(value, bool) else without_unit(key, str(value))
+def _config_text(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 async def wait_for_topics(operation: Operation, names: Iterable[str]) -> list[TopicInfo]:

@@ -118,7 +118,6 @@ class QuorumDescription:
     """The metadata quorum. ``leader_id`` is None while there is no leader.
 
     ``nodes`` are the voters, and ``learners`` the nodes that are being added.
-    ``metadata_version`` is 0 if the responding node runs release 0.2.0 or older.
     ``metadata_version_held_back_by`` has one sentence for each node that prevents a higher version.
     """
 
@@ -144,7 +143,7 @@ class LogDirPartitionInfo:
     log_end_offset: int
     synced_end_offset: int
     offline_reason: str
-    # The latest leader epoch in the log, or None if the broker is older than 0.5.0.
+    # The latest leader epoch in the log, or 0 if the log has none.
     last_epoch: int | None = None
 
 

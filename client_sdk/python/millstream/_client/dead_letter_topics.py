@@ -16,7 +16,6 @@ from millstream._errors import (
     PermissionDeniedError,
     TopicAlreadyExistsError,
     UnknownTopicError,
-    UnsupportedError,
 )
 from millstream.record.dead_letters import (
     DEAD_LETTER_SOURCES,
@@ -53,7 +52,7 @@ async def prepare_dead_letter_topic(call: Call, source: TopicInfo, name: str) ->
         if not is_prepared(topic, source.name):
             sources = ",".join([*declared_sources(topic.configs), source.name])
             await write(methods.ALTER_CONFIGS, partial(_declaration, name, sources))
-    except (PermissionDeniedError, InvalidConfigError, UnsupportedError) as error:
+    except (PermissionDeniedError, InvalidConfigError) as error:
         error.add_note(_advice(source.name, name))
         raise
 
@@ -111,6 +110,6 @@ def _advice(source: str, name: str) -> str:
         return advice
     return (
         f"{advice} So that an erasure finds it, its setting {DEAD_LETTER_SOURCES} must name "
-        f"{source}, which needs ALTER_CONFIGS and release 0.7.0. The default topic, "
+        f"{source}, which needs ALTER_CONFIGS. The default topic, "
         f"{default_dead_letter_topic(source)}, needs no such setting."
     )

@@ -20,6 +20,10 @@ _PREFIX = "ERROR_REASON_"
 _DETAILS_KEY = "grpc-status-details-bin"
 #: A trailer that the client adds to a call whose retry will use another token.
 CREDENTIALS_PENDING_KEY = "millstream-credentials-pending"
+_UNKNOWN_CALL = (
+    "; the server does not know this call: check that it is a broker, and upgrade it if it is "
+    "older than this client"
+)
 _ADVICE = {
     name.removeprefix("RETRY_ADVICE_"): number for name, number in errors_pb2.RetryAdvice.items()
 }
@@ -69,7 +73,7 @@ def from_reason(
 
 
 def _take_advice(error: MillstreamError, retry: int) -> None:
-    """Apply the server's retry advice, if it sent any. Older servers do not.
+    """Apply the server's retry advice, if it sent any.
 
     The advice overrides the class's defaults, because this version may not know the reason.
     """
@@ -97,7 +101,8 @@ def from_status(error: BaseException) -> MillstreamError:
             if found is not None:
                 return found
     status: Any = getattr(error, "code", lambda: None)()
-    return from_code(_CODE_BY_STATUS.get(status, "UNAVAILABLE"), str(text or error))
+    hint = _UNKNOWN_CALL if status is grpc.StatusCode.UNIMPLEMENTED else ""
+    return from_code(_CODE_BY_STATUS.get(status, "UNAVAILABLE"), f"{text or error}{hint}")
 
 
 def is_silence(error: BaseException) -> bool:
@@ -126,7 +131,6 @@ def _from_info(info: error_details_pb2.ErrorInfo, message: str) -> MillstreamErr
     delay = details.get("retry_after_ms", "")
     error = CLASS_BY_CODE.get(info.reason, _errors.InternalServerError)(
         message,
-        # Servers that give no advice send this only if it differs from the reason's default.
         indeterminate=is_indeterminate if is_indeterminate or advice else None,
         details=details,
         retry_after_ms=int(delay) if delay.isdecimal() else 0,

@@ -361,8 +361,7 @@ class Fetcher:
     def received(self, session: FetchSession, response: list[FetchedEntry], now_ms: int) -> None:
         """Process a response that arrived on an open session."""
         for entry, batches in response:
-            # Older brokers do not send the size.
-            size = entry.cost_bytes or sum(map(framed_bytes, batches))
+            size = entry.cost_bytes
             key = (entry.topic_id, entry.partition)
             session.received(size)
             partition = self._by_key.get(key)

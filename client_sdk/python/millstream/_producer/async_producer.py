@@ -517,8 +517,8 @@ class AsyncProducer(UnsupportedProducerNames):
 
         The first transaction does this too. Call it before you poll a consumer, which would
         otherwise wait for the offsets that a crashed producer has left pending. Raises
-        InvalidConfigError without a transactional.id, UnsupportedError if the cluster has no
-        transactions, InvalidTransactionTimeoutError, PermissionDeniedError or TimedOutError.
+        InvalidConfigError without a transactional.id, InvalidTransactionTimeoutError,
+        PermissionDeniedError or TimedOutError.
         ``timeout`` is in seconds, and defaults to default.api.timeout.ms.
         """
         self._client.check_usable()

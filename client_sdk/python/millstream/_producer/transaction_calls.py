@@ -10,7 +10,6 @@ from millstream._errors import (
     MillstreamError,
     TransactionAbortedError,
     UnknownTopicError,
-    UnsupportedError,
 )
 from millstream._errors.status import from_reason
 from millstream._producer.call import ProducerIdentity
@@ -40,16 +39,9 @@ class TransactionCalls:
             timeout_ms=self._config.transaction_timeout_ms,
             current=None if current is None else _as_message(current),
         )
-        try:
-            response = await self._client.call(
-                methods.INIT_TRANSACTIONS, request, timeout_ms=timeout_ms
-            )
-        except UnsupportedError as error:
-            raise UnsupportedError(
-                "transactions need Millstream 0.3 or later on every node, and metadata version 5: "
-                f"{error.message}",
-                details=error.details,
-            ) from None
+        response = await self._client.call(
+            methods.INIT_TRANSACTIONS, request, timeout_ms=timeout_ms
+        )
         return self._identity(response)
 
     async def end(self, identity: ProducerIdentity, *, commit: bool) -> ProducerIdentity:

@@ -62,8 +62,8 @@ class AsyncQueueConsumer(BaseQueueConsumer[V]):
     async def start(self) -> None:
         """Connect, and create or configure the queue. ``async with`` and the first call do so too.
 
-        Raises PermissionDeniedError, InvalidConfigError, UnsupportedError for a cluster without
-        queues, and UnavailableError or TimedOutError after default.api.timeout.ms.
+        Raises PermissionDeniedError, InvalidConfigError, and UnavailableError or TimedOutError
+        after default.api.timeout.ms.
         """
         await self._submit(self._session.start())
 

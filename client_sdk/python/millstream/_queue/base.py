@@ -55,7 +55,7 @@ class BaseQueueConsumer(Generic[V]):
         The jobs of a ``Topic`` have instances of its class as their values.
 
         ``priorities`` gives some of the topics a number. This consumer receives the waiting jobs of
-        lower numbers first, and a topic that is left out has 0. A 0.5.0 coordinator ignores them.
+        lower numbers first, and a topic that is left out has 0.
 
         Three arguments change the queue for all its workers. If one is not given, the queue keeps
         its value. ``dead_letters`` is the topic for jobs that have failed for good; a new queue

@@ -21,7 +21,6 @@ from millstream._errors import (
     TimedOutError,
     UnknownGroupError,
     UnknownTopicError,
-    UnsupportedError,
 )
 from millstream._loggers import get_logger
 from millstream._queue.arguments import QueueArguments
@@ -148,10 +147,6 @@ class QueueSession:
             queue = described.queue
         except UnknownGroupError:
             queue = pb.Queue()
-        except UnsupportedError as error:
-            raise UnsupportedError(
-                f"queues need Millstream 0.5.0 or later on every node: {error.message}"
-            ) from None
         topics = self._topics()
         # Later calls are for topics that the consumer has waited for, or for a new queue.
         unknown = [] if self._acknowledging else await missing_topics(self._client, topics)

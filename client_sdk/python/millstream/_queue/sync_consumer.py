@@ -30,8 +30,8 @@ class QueueConsumer(BaseQueueConsumer[V]):
     def start(self) -> None:
         """Connect, and create or configure the queue. ``with`` and the first call do this too.
 
-        Raises PermissionDeniedError, InvalidConfigError, UnsupportedError for a cluster without
-        queues, and UnavailableError or TimedOutError after default.api.timeout.ms.
+        Raises PermissionDeniedError, InvalidConfigError, and UnavailableError or TimedOutError
+        after default.api.timeout.ms.
         """
         self._thread.run(self._session.start())
 

@@ -5,7 +5,7 @@ time, those buckets begin an hour early or late. With a time zone, each such per
 therefore counted again, with an origin that suits it.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, tzinfo
 from itertools import groupby
@@ -153,15 +153,14 @@ class _LocalCountPlan(CountPlan):
         state = SearchState(request, allow_partial=self._allow_partial, logs_warnings=False)
         yield state
         groups, is_cut = state.counts, self._first.cut is not None
-        series_of = _series_key([*self._first, *groups])
-        top = set(map(series_of, self._first)) if is_cut else set()
-        if groups.cut and not (is_cut and top <= set(map(series_of, groups))):
+        top = {group.series for group in self._first} if is_cut else set()
+        if groups.cut and not (is_cut and top <= {group.series for group in groups}):
             raise RequestTooLargeError(
                 "there are too many groups to align the buckets with a change of the local clock; "
                 "count in the time zone UTC, or use a shorter time range",
                 details={"argument": "time_zone"},
             )
-        return [group for group in groups if not is_cut or series_of(group) in top]
+        return [group for group in groups if not is_cut or group.series in top]
 
 
 def plan_count(
@@ -187,12 +186,11 @@ def plan_count(
 
 def _added_up(steps: list[_Step], buckets: LocalTimeBuckets) -> SearchCounts:
     """Return a group for each series in each local bucket, sorted as the brokers sort them."""
-    spellings: dict[object, SearchCount] = {}
-    groups: dict[tuple[int, object], SearchCount] = {}
+    spellings: dict[str, SearchCount] = {}
+    groups: dict[tuple[int, str], SearchCount] = {}
     totals: dict[int, dict[int, int]] = {}
-    series_of = _series_key(group for _, group in steps)
     for start_ms, group in steps:
-        number, series = buckets.number_of(start_ms), series_of(group)
+        number, series = buckets.number_of(start_ms), group.series
         totals.setdefault(number, {})[start_ms] = group.bucket_total or 0
         if known := groups.get((number, series)):
             groups[number, series] = replace(known, count=known.count + group.count)
@@ -218,14 +216,6 @@ def _added_up(steps: list[_Step], buckets: LocalTimeBuckets) -> SearchCounts:
         key=lambda one: (one.bucket_start_ms, () if one.stats else (-one.count, one.values))
     )
     return counts
-
-
-def _series_key(groups: Iterable[SearchCount]) -> Callable[[SearchCount], object]:
-    """Return a function that identifies the values of these groups, for which two searches may
-    choose different spellings. During an upgrade, only some searches return series names."""
-    if all(group.series for group in groups):
-        return lambda group: group.series
-    return lambda group: tuple(value.casefold() for value in group.values)
 
 
 def _times_ms(group: SearchCount, period: _Period, buckets: LocalTimeBuckets) -> range:

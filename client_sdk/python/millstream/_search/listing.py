@@ -7,7 +7,6 @@ from typing import Any
 from google.protobuf.message import Message
 
 from millstream._client.options import ClientOptions
-from millstream._errors import UnsupportedError
 from millstream._search.async_search import AsyncSearch
 from millstream._search.results import SearchPage, SearchProgress
 from millstream._search.state import SearchState
@@ -34,31 +33,13 @@ class ListingSearch(SearchState):
         super().__init__(pb.SearchRequest(), allow_partial=allow_partial)
         self._listing_request = request
         self._responses: list[Any] = []
-        self._needs_problems = isinstance(request, ListPatternsRequest) and request.problems
         self.method = type(request).__name__.removesuffix("Request")
         self.response_type = getattr(pb, f"{self.method}Response")
-        if isinstance(request, GetTraceRequest | GetUsageRequest):
-            things = "traces" if isinstance(request, GetTraceRequest) else "usage"
-            self.unsupported = f"cannot show {things}, which requires a version after 0.5.0"
-            return
-        things = self.method.removeprefix("List").lower()
-        self.unsupported = f"cannot list {things}, which requires a broker newer than version 0.3.0"
-        names = request.fields if isinstance(request, ListFieldsRequest) else ()
-        self._note_derived_fields(request.query, names)
-        if self._needs_problems:
-            self.unsupported = "cannot list problems, which requires a version after 0.6.0"
 
     def begin_call(self) -> Message:
         """Return the request, and forget the responses of a call that failed."""
         self._responses = []
         return self._listing_request
-
-    def check_supported(self, response: Any) -> None:
-        """Raise UnsupportedError if the broker has ignored a part of the request."""
-        super().check_supported(response)
-        has_result = self._needs_problems and response.HasField("summary")
-        if has_result and not response.summary.has_problems:
-            raise UnsupportedError("upgrade the broker")
 
     def take(self, response: Any) -> SearchPage:
         """Record a response, and return its progress as a page."""

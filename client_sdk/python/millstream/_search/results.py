@@ -14,7 +14,6 @@ from millstream._search.core_fields import (
     event_fields,
     json_object,
 )
-from millstream._search.fallback import parse_core_fields
 from millstream.v1 import search_service_pb2 as pb
 
 if TYPE_CHECKING:
@@ -82,13 +81,13 @@ class SearchHit(_HitTuple):
         return dict(self._parsed_fields)
 
     def core_fields(self) -> CoreFields:
-        """Return the level, message, service and other core fields, whichever sender wrote them."""
+        """Return the level, message, service and other core fields, whichever sender wrote them.
+
+        The broker finds them. In a search with ``interpret=False``, the whole text is the message.
+        """
+        line = pb.LogLine.FromString(self._line or b"")
         if self.is_event:
-            other_json = pb.LogLine.FromString(self._line or b"").other_json
-            return event_fields(self.text, other_json, self.timestamp_ms)
-        if self._line is None:
-            return parse_core_fields(self.text, self.headers, self.timestamp_ms)
-        line = pb.LogLine.FromString(self._line)
+            return event_fields(self.text, line.other_json, self.timestamp_ms)
         return core_fields_from_proto(line, self.text, self.timestamp_ms)
 
 
@@ -179,10 +178,9 @@ class SearchCount:
     # The start of the time bucket in milliseconds since the Unix epoch. None without `every`.
     bucket_start_ms: int | None
     count: int
-    # The query `(QUERY) CONDITION` finds exactly these hits. Empty from brokers of version 0.3.0.
+    # The query `(QUERY) CONDITION` finds exactly these hits.
     condition: str = field(default="", compare=False, repr=False)
-    # The number of hits in all groups of the time bucket, with each line counted once. None from
-    # brokers of version 0.3.0, whose groups never overlap.
+    # The number of hits in all groups of the time bucket, with each line counted once.
     bucket_total: int | None = field(default=None, compare=False, repr=False)
     # Each statistic under its name in `stats`. None if the group has no numbers in the field.
     stats: dict[str, int | float | None] = field(default_factory=dict, hash=False)
@@ -190,8 +188,7 @@ class SearchCount:
     relative_errors: dict[str, float] = field(default_factory=dict, compare=False)
     # The number of values that were not numbers, for each statistic that skipped any.
     skipped: dict[str, int] = field(default_factory=dict, compare=False)
-    # With `time_zone`, an opaque name that all spellings of the values share. Empty from brokers up
-    # to version 0.5.0.
+    # With `time_zone`, an opaque name that all spellings of the values share.
     series: str = field(default="", compare=False, repr=False)
     # All digits of each sum, minimum or maximum that the float in `stats` has rounded.
     decimals: dict[str, Decimal] = field(default_factory=dict, compare=False)

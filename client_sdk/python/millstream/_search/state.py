@@ -1,21 +1,14 @@
 """Joins the responses of a search's calls into one result. This module does no I/O."""
 
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
 from google.protobuf.message import Message
 
 from millstream._client.offsets import TopicPartition
-from millstream._errors import IncompleteSearchError, UnsupportedError
+from millstream._errors import IncompleteSearchError
 from millstream._errors.status import from_code
 from millstream._loggers import get_logger
-from millstream._search.newer_terms import (
-    has_derived_fields,
-    has_duration,
-    has_exact_terms,
-    has_positions,
-)
 from millstream._search.results import (
     SearchCounts,
     SearchFailure,
@@ -38,48 +31,17 @@ class SearchState:
     #: The method of ``SearchService``, and the class of its responses.
     method = "Search"
     response_type: Any = pb.SearchResponse
-    #: Follows the address of a broker that lacks the method.
-    unsupported = "cannot search: searching requires a broker of version 0.3.0 or later"
 
     def __init__(
         self, request: pb.SearchRequest, *, allow_partial: bool, logs_warnings: bool = True
     ) -> None:
         self._request = request
         self._logs_warnings = logs_warnings
-        self._needs_new_broker = bool(request.count.statistics or request.count.top)
-        if self._needs_new_broker:
-            self.unsupported = "cannot compute statistics or top values before version 0.4.0"
-        elif has_exact_terms(request.query):
-            self._needs_new_broker = True
-            self.unsupported = "cannot search with @pattern or === before version 0.4.0"
-        self._needs_derived_fields = self.has_fields
-        if self.has_fields:
-            self.unsupported = "cannot return fields, which requires a version after 0.4.0"
-        self._needs_duration = False
-        self._needs_positions = False
-        self._note_derived_fields(request.query, [*request.count.fields, *request.count.statistics])
-        self._note_duration("", request.fields)
         self._allow_partial = allow_partial
         self._progress = SearchProgress()
         # The progress when the previous call failed.
         self._earlier = SearchProgress()
         self.counts = SearchCounts()
-
-    def _note_derived_fields(self, query: str, names: Sequence[str]) -> None:
-        if has_derived_fields(query, names):
-            self._needs_derived_fields = True
-            self.unsupported = (
-                "cannot use @route or @bytes, or group by @pattern, up to version 0.4.0"
-            )
-        self._note_duration(query, names)
-        if has_positions(query):
-            self._needs_positions = True
-            self.unsupported = "cannot use @partition, @offset or @record up to version 0.6.0"
-
-    def _note_duration(self, query: str, names: Sequence[str]) -> None:
-        if has_duration(query, names):
-            self._needs_duration = True
-            self.unsupported = "cannot use @duration_ms up to version 0.5.0"
 
     @property
     def has_fields(self) -> bool:
@@ -102,17 +64,6 @@ class SearchState:
         if self._request.cursor:
             self._earlier = self._progress
         return self._request
-
-    def check_supported(self, response: pb.SearchResponse) -> None:
-        """Raise UnsupportedError if the broker has ignored a part of the request."""
-        if self._needs_new_broker and not response.progress.supports_statistics:
-            raise UnsupportedError("upgrade the broker")
-        if self._needs_derived_fields and not response.progress.supports_derived_fields:
-            raise UnsupportedError("upgrade the broker")
-        if self._needs_positions and not response.progress.supports_positions:
-            raise UnsupportedError("upgrade the broker")
-        if self._needs_duration and not response.progress.supports_duration:
-            raise UnsupportedError("upgrade the broker")
 
     def take(self, response: pb.SearchResponse) -> SearchPage:
         """Record a response, and return its page."""

@@ -1,7 +1,6 @@
 """Reads the responses of a search, and moves to another broker if the current one fails."""
 
 import asyncio
-import re
 from typing import Any
 
 import grpc
@@ -30,9 +29,6 @@ _log = get_logger("millstream.reach")
 # A broker responds every 5 s, but at the start it may wait for about 12 s for a partition's leader.
 _SILENCE_S = 20.0
 _NO_DEADLINE_MS = 1 << 62
-_LOG_TOPICS = "@logs"
-# Version 0.4.0 takes an extraction for a misspelt comparison.
-_UNKNOWN_EXTRACTION = re.compile(r"query: column \d+: write extract(?:_regex)?<= instead of")
 
 
 class SearchStream:
@@ -128,7 +124,6 @@ class SearchStream:
             self._silence = None
             overdue.cancel()
         if isinstance(response, self.state.response_type):
-            self.state.check_supported(response)
             return response
         if self.state.follows:
             raise UnavailableError(f"{self._address} closed the search")
@@ -164,29 +159,13 @@ class SearchStream:
 
     def _classified(self, error: MillstreamError) -> MillstreamError:
         """Return a more specific error, if there is one."""
-        if _UNKNOWN_EXTRACTION.match(error.message):
-            return self._unsupported_error("cannot extract fields up to version 0.4.0: upgrade it")
         if isinstance(error, InvalidRequestError) and "position" in error.details:
             return QuerySyntaxError(error.message, details=error.details)
         if isinstance(error, UnsupportedError):
-            if "need metadata version" in error.message:  # This broker is not the older node.
-                return self._unsupported_error(f"reports that {error.message}")
-            return self._unsupported_error(f"{self.state.unsupported} ({error.message})")
-        # Version 0.3.0 takes the name for a topic, which is either missing or forbidden.
-        if _LOG_TOPICS in (error.details.get("topic"), error.details.get("resource")):
-            return self._unsupported_error(
-                f"cannot search {_LOG_TOPICS}, which requires a broker newer than version 0.3.0: "
-                "upgrade it, or name the topics, such as 'logs.*'"
-            )
-        return error
-
-    def _unsupported_error(self, problem: str) -> UnsupportedError:
-        """Return an error that is retriable until every broker was tried. During a rolling upgrade,
-        another broker may be newer, and a bootstrap address need not belong to a broker."""
-        self._unsupported.add(self._address)
-        error = UnsupportedError(f"{self._address} {problem}")
-        brokers = self._client.cluster.brokers()
-        error.retriable = any(node.address not in self._unsupported for node in brokers)
+            # A bootstrap address need not belong to a broker, so every broker gets an attempt.
+            self._unsupported.add(self._address)
+            brokers = self._client.cluster.brokers()
+            error.retriable = any(node.address not in self._unsupported for node in brokers)
         return error
 
 

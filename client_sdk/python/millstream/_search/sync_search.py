@@ -141,10 +141,10 @@ def search(
         settings: The settings that every client has, such as ``bootstrap_servers``.
 
     Raises InvalidRequestError or InvalidConfigError. Reading the result may also raise
-    QuerySyntaxError, UnknownTopicError, UnsupportedError if the brokers are too old, or the last
-    error if no broker serves the search for default.api.timeout.ms. After the last hit, it raises
-    IncompleteSearchError if a partition could not be searched. With ``follow``, it logs a warning
-    instead, and it waits for a broker without a time limit once it has begun.
+    QuerySyntaxError, UnknownTopicError, or the last error if no broker serves the search for
+    default.api.timeout.ms. After the last hit, it raises IncompleteSearchError if a partition
+    could not be searched. With ``follow``, it logs a warning instead, and it waits for a broker
+    without a time limit once it has begun.
     """
     query = extracting_query(query, extract, extract_regex)
     request = hits_request(

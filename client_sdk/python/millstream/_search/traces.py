@@ -140,7 +140,7 @@ def search_trace(
     """Return the spans of a trace as a tree, with each log line under its span.
 
     The result has no rows if no line has the id. The other arguments and the errors are those of
-    ``search_counts``. Brokers up to version 0.5.0 cause an UnsupportedError.
+    ``search_counts``.
 
     Args:
         id: A trace id, a W3C ``traceparent``, or the value of a field such as ``request_id``.

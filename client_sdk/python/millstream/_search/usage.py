@@ -89,7 +89,7 @@ def search_usage(
     """Return the lines and bytes per day of the largest groups of lines, with their trends.
 
     A day is 24 hours, counted back from ``until`` or from now. The other arguments and the errors
-    are those of ``search_counts``. Brokers up to version 0.5.0 cause an UnsupportedError.
+    are those of ``search_counts``.
 
     Args:
         by: The field to group by, named as in a query.

@@ -53,8 +53,8 @@ class RevocationReader:
         self._requested.set()
 
     def confirm(self, keys: Iterable[bytes]) -> None:
-        """Begin to store the revocations of a command, unless its sender has done so. A sender of
-        version 0.5.0, or one in another language, does not."""
+        """Begin to store the revocations of a command, unless its sender has done so. A sender in
+        another language does not."""
         now = time.time()
         self._unconfirmed.extend((key, now) for key in keys)
         self._requested.set()

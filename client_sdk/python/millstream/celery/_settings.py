@@ -188,8 +188,8 @@ def read_settings(
 def _take_priority_steps(options: dict[str, Any]) -> tuple[int, ...]:
     """Remove the options about priorities, and return the steps.
 
-    ``priority_steps`` alone enables nothing. An application may have kept it from Redis, and its
-    workers of 0.5.0 do not read the topics of the other steps.
+    ``priority_steps`` alone enables nothing. An application may have kept it from Redis
+    without using priorities, which need a topic for each step.
     """
     is_enabled = options.pop("priorities", False)
     if not isinstance(is_enabled, bool):

@@ -8,11 +8,9 @@ from millstream._admin.sync_admin import Admin
 from millstream._admin.types import NewTopic, OffsetSpec
 from millstream._client.offsets import TopicPartition
 from millstream._errors import (
-    InvalidConfigError,
     TopicAlreadyExistsError,
     UnknownGroupError,
     UnknownTopicError,
-    UnsupportedError,
 )
 from millstream.celery._deadlines import Deadline, SharedCalls
 from millstream.celery._settings import BrokerSettings
@@ -55,10 +53,7 @@ class Topics:
             admin.create_topics([NewTopic(topic, 1, configs={**common, **configs})])
             return
         retained = {**common, "retention.queues": self.settings.namespace}
-        try:
-            admin.create_topics([NewTopic(topic, 0, configs=retained)])
-        except InvalidConfigError, UnsupportedError:  # The cluster is too old for the setting.
-            admin.create_topics([NewTopic(topic, 0, configs=common)])
+        admin.create_topics([NewTopic(topic, 0, configs=retained)])
 
     def forget(self) -> None:
         """Look for each topic again at its next use, because one has been deleted."""

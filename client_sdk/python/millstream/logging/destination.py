@@ -24,8 +24,7 @@ class Destination:
     def to_json(self, *, has_headers: bool) -> bytes:
         """Encode the destination for the marker file of a spool folder.
 
-        Release 0.3.0 cannot read lines with headers. It does not recognize the marker of a folder
-        that has them, and so leaves that folder alone.
+        Only the marker of a folder whose lines have headers has a version.
         """
         fields = {"topic": self.topic, "bootstrap_servers": self.bootstrap_servers}
         marker = (

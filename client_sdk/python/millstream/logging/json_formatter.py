@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
-from millstream._search.schema import RANKS
 from millstream.logging.fields.loguru_event import LoguruEvent, restore_loguru_event
 from millstream.logging.fields.service import find_service, resource_attribute
 from millstream.logging.fields.structlog_event import (
@@ -19,6 +18,17 @@ from millstream.logging.fields.structlog_event import (
 )
 from millstream.logging.fields.trace_ids import trace_fields
 from millstream.logging.strict_json import as_text, encode, field_name, unused_name
+
+# The levels that searches know by name. OpenTelemetry divides each into four, such as ERROR2.
+_KNOWN_LEVELS = frozenset(
+    name + step
+    for name in (
+        *("trace", "debug", "info", "information", "informational", "success", "notice"),
+        *("warning", "warn", "error", "err", "severe", "critical", "crit", "fatal", "alert"),
+        *("emergency", "emerg", "panic"),
+    )
+    for step in ("", "2", "3", "4")
+)
 
 # The attributes of every record. All others were passed as ``extra``.
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
@@ -70,7 +80,9 @@ class JsonFormatter(logging.Formatter):
                 displaced[unused_name(name, displaced)] = value
         pid = record.process or os.getpid()
         added = [*self._origin, ("pid", pid), *trace_fields(record).items()]
-        if line["level"].lower() not in RANKS and (severity := _severity_number(record.levelno)):
+        if line["level"].lower() not in _KNOWN_LEVELS and (
+            severity := _severity_number(record.levelno)
+        ):
             added.append(("severity_number", severity))
         for name, value in added:
             if name not in line:

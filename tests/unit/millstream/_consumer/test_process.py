@@ -25,7 +25,6 @@ from millstream import (
     RetryJob,
     TopicPartition,
     UnavailableError,
-    UnsupportedError,
 )
 from millstream._consumer import dead_letter_writer, process_session
 from millstream._consumer.dead_letter_writer import DeadLetterWriter
@@ -439,21 +438,6 @@ def test_an_erasure_finds_the_dead_letters(orders, capsys, topic):
     if topic == "existing":
         sources = orders.admin.describe_topics([name])[0].configs["dead.letter.sources"]
         assert sources == f"other,{orders.name}"
-
-
-def test_an_older_cluster_gets_dead_letters_only_where_its_erasures_find_them():
-    with (
-        Cluster(metadata_version_max=16) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        orders = Orders(cluster, admin)
-        orders.send("bad", "last")
-        with orders.consumer() as consumer:
-            with pytest.raises(UnsupportedError, match="need metadata version 17") as caught:
-                consumer.process(Handler(consumer), dead_letters="parked", max_attempts=1)
-            assert f"{orders.failed}, needs no such setting" in caught.value.__notes__[0]
-            consumer.process(Handler(consumer), dead_letters=True, max_attempts=1)
-        assert orders.letters(1)[0].value == b"bad"
 
 
 def test_a_new_dead_letter_topic_keeps_records_as_long_as_its_source(orders, run):

@@ -133,11 +133,10 @@ def test_a_push_costs_what_its_frames_take_in_the_file() -> None:
 class ModelBroker:
     """Follows the rules for credit and tokens to the letter; pushes when told to.
 
-    ``surcharge``: a batch costs so much more than its frame; None: the broker does not say what
-    a push costs.
+    ``surcharge``: a batch costs so much more than its frame.
     """
 
-    def __init__(self, surcharge: int | None = None) -> None:
+    def __init__(self, surcharge: int = 0) -> None:
         self.surcharge = surcharge
         self.credit = 0
         self.full = 0
@@ -156,7 +155,7 @@ class ModelBroker:
         if state is None:
             return None
         batch = stored_batch([bytes(value_bytes)], base_offset=state[1])
-        cost = len(frame(batch)) + (self.surcharge or 0)
+        cost = len(frame(batch)) + self.surcharge
         if cost > self.credit and not self.credit >= self.full > 0:
             return None
         self.credit -= cost
@@ -167,7 +166,7 @@ class ModelBroker:
             token=state[0],
             batches=[batch],
             leader_epoch=1,
-            cost_bytes=None if self.surcharge is None else cost,
+            cost_bytes=cost,
         )
         return RawFetchResponse(partitions=[entry])
 
@@ -184,7 +183,7 @@ class ModelBroker:
 class World:
     """A fetcher, a broker, and messages on their way in both directions."""
 
-    def __init__(self, surcharge: int | None = None) -> None:
+    def __init__(self, surcharge: int = 0) -> None:
         self.fetcher = Fetcher(limits(), from_reason)
         self.broker = ModelBroker(surcharge)
         self.now_ms = 0
@@ -258,9 +257,7 @@ class World:
             return
         on_the_way_out = sum(request.credit_bytes for request in self.to_broker)
         on_the_way_in = sum(
-            entry.cost_bytes or sum(len(frame(batch)) for batch in entry.batches)
-            for message in self.to_client
-            for entry in message.partitions
+            entry.cost_bytes for message in self.to_client for entry in message.partitions
         )
         assert session.outstanding == self.broker.credit + on_the_way_out + on_the_way_in
         buffered = sum(p.buffered_bytes() for p in self.fetcher.partitions.values())
@@ -289,9 +286,9 @@ STEPS = st.lists(
 
 
 @settings(max_examples=150, deadline=None)
-@given(STEPS, st.sampled_from([None, 0, 37]))
+@given(STEPS, st.sampled_from([0, 37]))
 def test_credit_is_conserved_over_any_sequence_of_events(
-    steps: list[tuple[str, int, int]], surcharge: int | None
+    steps: list[tuple[str, int, int]], surcharge: int
 ) -> None:
     world = World(surcharge)
     world.pump()

@@ -116,7 +116,7 @@ def test_a_server_without_transactions_is_explained() -> None:
     with (
         FakeCluster() as old,
         Producer(bootstrap_servers=old.bootstrap, transactional_id="t") as producer,
-        pytest.raises(UnsupportedError, match="metadata version 5"),
+        pytest.raises(UnsupportedError, match="does not know this call"),
     ):
         producer.begin_transaction()
 

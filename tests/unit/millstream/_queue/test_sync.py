@@ -23,7 +23,6 @@ from millstream import (
     TimedOutError,
     UnavailableError,
     UnknownGroupError,
-    UnsupportedError,
 )
 from millstream.v1 import queue_service_pb2 as pb
 from tests.fakes.scripted_queue import (
@@ -330,12 +329,6 @@ def test_a_denied_acknowledgement_is_raised(server):
         with pytest.raises(PermissionDeniedError):
             queue.flush()
         queue.close(0)
-
-
-def test_an_old_cluster_is_explained(server):
-    server.faults["DescribeQueue"].append(UnsupportedError("unknown method"))
-    with pytest.raises(UnsupportedError, match=r"queues need Millstream 0\.5\.0"):
-        process(server.blocking(), print)
 
 
 def test_a_missing_topic_does_not_hold_up_the_others(server, caplog):

@@ -1,5 +1,4 @@
-"""The core fields of a hit are the same, whichever sender wrote the line and whichever version the
-broker has."""
+"""The core fields of a hit are the same, whichever sender wrote the line."""
 
 import json
 import pickle
@@ -10,18 +9,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from millstream import CoreFields, SearchHit
-from millstream._search.schema import ALIASES, NESTED
 from millstream_server.cli.commands.logs.context import interpreted
 
 RECORD_TIME = datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
 
 
-@pytest.fixture(scope="module", params=["from the broker", "fallback"])
-def hit(request):
+@pytest.fixture(scope="module")
+def hit():
     def create(line, headers=(), timestamp_ms=1_700_000_000_000):
         value = json.dumps(line).encode() if isinstance(line, dict) else line
         record = SearchHit("logs", 0, 0, timestamp_ms, None, value, tuple(headers), 0)
-        return record if request.param == "fallback" else interpreted(record)
+        return interpreted(record)
 
     return create
 
@@ -97,7 +95,15 @@ def test_plain_text_has_logfmt_fields(hit):
     assert (fields.level, fields.service) == ("ERROR", "a b")
 
 
-NAMES = st.sampled_from([*CoreFields._fields, *NESTED, "name", "log", *sum(ALIASES.values(), ())])
+def test_a_hit_that_the_broker_did_not_interpret_is_plain_text():
+    fields = SearchHit(
+        "logs", 0, 0, 1_700_000_000_000, None, b'{"level":"err"}', (), 0
+    ).core_fields()
+    assert (fields.time, fields.level, fields.message) == (RECORD_TIME, None, '{"level":"err"}')
+
+
+ALIASES = ("event", "msg", "severity", "log.level", "service.name", "process.pid", "exc_info")
+NAMES = st.sampled_from([*CoreFields._fields, *ALIASES, "attributes", "extra", "name", "log"])
 VALUES = st.recursive(
     st.sampled_from(
         [None, True, 1.5, float("nan"), -1, 10**30, "", "\ud800", "0001-01-01T00:00+01"]

@@ -181,8 +181,8 @@ def test_ctrl_c_stops_a_tail(at):
         assert (program.communicate()[1], program.returncode) == (b"", 130)
 
 
-def test_a_broker_without_the_rpc_names_the_required_version():
-    with FakeCluster(2) as old, pytest.raises(UnsupportedError, match=r"version 0\.3\.0"):
+def test_a_broker_without_the_rpc_is_explained():
+    with FakeCluster(2) as old, pytest.raises(UnsupportedError, match="does not know this call"):
         list(search("logs", bootstrap_servers=old.bootstrap))
 
 

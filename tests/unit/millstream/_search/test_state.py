@@ -4,7 +4,7 @@ import pickle
 
 import pytest
 
-from millstream import IncompleteSearchError, OffsetOutOfRangeError, UnsupportedError
+from millstream import IncompleteSearchError, OffsetOutOfRangeError
 from millstream._search.state import SearchState
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as pb
@@ -52,23 +52,3 @@ def test_a_tail_warns_once_each_time_that_a_partition_fails(caplog):
     for failures in ([DELETED], [DELETED], [], [DELETED]):
         state.take(response(following=True, failures=failures))
     assert caplog.messages == ["1 partition could not be searched completely: t-1: deleted"] * 2
-
-
-@pytest.mark.parametrize(
-    "asked",
-    [
-        {"query": "NOT @route=/a"},
-        {"query": '("@route" in (/a, /b))'},
-        {"query": '@pattern==="paid…[0123456789abcdef]…"'},
-        {"count": {"fields": ["@pattern"]}},
-        {"count": {"statistics": ["distinct(@route)"]}},
-        {"query": "@bytes>10000"},
-        {"count": {"statistics": ["sum(@bytes)"]}},
-        {"fields": ["status"]},
-    ],
-)
-def test_a_broker_that_would_misread_derived_fields_is_reported(asked):
-    state = SearchState(pb.SearchRequest(**asked), allow_partial=False)
-    state.check_supported(response(supports_statistics=True, supports_derived_fields=True))
-    with pytest.raises(UnsupportedError):
-        state.check_supported(response(supports_statistics=True))

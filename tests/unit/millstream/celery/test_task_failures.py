@@ -47,7 +47,7 @@ def site(tmp_path):
     return Site(f"file://{tmp_path}")
 
 
-# Workers of version 0.5.0 write these errors too.
+# Stored dead letters have these errors, so their texts must not change.
 @pytest.mark.parametrize(
     "error",
     [

@@ -4,7 +4,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from millstream import InvalidConfigError, UnknownTopicError, UnsupportedError
+from millstream import UnknownTopicError
 from millstream.celery import _topics
 from millstream.celery._mailboxes import SHARED_TOPIC_CONFIGS
 from millstream.celery._settings import BrokerSettings
@@ -16,7 +16,6 @@ class Cluster:
 
     def __init__(self):
         self.topics = {}
-        self.rejection = None
 
     def describe_topics(self, names):
         if not self.topics.keys() >= set(names):
@@ -24,8 +23,6 @@ class Cluster:
 
     def create_topics(self, topics):
         for topic in topics:
-            if self.rejection and "retention.queues" in topic.configs:
-                raise self.rejection
             self.topics[topic.name] = dict(topic.configs)
 
     wait_for_topics = describe_topics
@@ -53,10 +50,3 @@ def test_retention_keeps_the_unfinished_tasks_of_new_queues_only(cluster):
         "shop.new": {"retention.queues": "shop"},
         "shop-results": SHARED_TOPIC_CONFIGS,
     }
-
-
-@pytest.mark.parametrize("rejection", [InvalidConfigError, UnsupportedError])
-def test_an_older_cluster_gets_a_queue_s_topic_without_retention_queues(cluster, rejection):
-    cluster.rejection = rejection
-    topics_of_shop().ensure("shop.new")
-    assert cluster.topics == {"shop.new": {}}

@@ -12,11 +12,9 @@ from millstream import (
     NewTopic,
     Producer,
     RequestTooLargeError,
-    UnsupportedError,
 )
 from millstream.testing import Cluster
 from millstream.v1.search_service_pb2 import SearchFailure
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.search.service import Searches
 from millstream_server.search.usage import call
@@ -137,12 +135,3 @@ def test_computing_each_group_counts_against_the_search_quota(usage, monkeypatch
 @pytest.mark.parametrize("since", [0, "1970-01-02", "0001-01-01T00:00:00Z", "20000d", "9999999d"])
 def test_an_early_start_includes_all_lines(usage, since):
     assert usage(since=since).total.lines == 40
-
-
-def test_without_the_call_the_sdk_names_the_version(usage, monkeypatch):
-    def reject(*arguments):
-        raise ServiceError(Reason.UNSUPPORTED, "unknown method")
-
-    monkeypatch.setattr(call, "time_ms_in", reject)
-    with pytest.raises(UnsupportedError, match=r"cannot show usage.* 0\.5\.0"):
-        usage()
