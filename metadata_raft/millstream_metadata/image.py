@@ -21,12 +21,8 @@ from millstream_metadata.catalog import Catalog
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.metadata_version import (
-    ALERTS_VERSION,
-    BACKUP_VERSION,
     FIRST_VERSION,
-    QUEUES_VERSION,
     TRACES_VERSION,
-    TRANSACTIONS_VERSION,
 )
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_metadata.security_state import SecurityState
@@ -37,15 +33,14 @@ ALERT_STATE_TOPIC = "__alert_state"
 ALERT_HISTORY_TOPIC = "__alert_history"
 ERASURES_TOPIC = "__erasures"
 SHARE_GROUPS_TOPIC = "__share_group_state"
-#: The names of the internal topics, and the metadata version from which each is reserved.
-INTERNAL_TOPICS: Mapping[str, int] = {
-    OFFSETS_TOPIC: FIRST_VERSION,
-    TRANSACTIONS_TOPIC: TRANSACTIONS_VERSION,
-    ALERT_STATE_TOPIC: ALERTS_VERSION,
-    ALERT_HISTORY_TOPIC: ALERTS_VERSION,
-    ERASURES_TOPIC: BACKUP_VERSION,
-    SHARE_GROUPS_TOPIC: QUEUES_VERSION,
-}
+INTERNAL_TOPICS = (
+    OFFSETS_TOPIC,
+    TRANSACTIONS_TOPIC,
+    ALERT_STATE_TOPIC,
+    ALERT_HISTORY_TOPIC,
+    ERASURES_TOPIC,
+    SHARE_GROUPS_TOPIC,
+)
 FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
 

@@ -44,8 +44,7 @@ from millstream_metadata.security_records import changed, snapshot_of
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
-# Starts every snapshot above metadata version 1. Releases up to 0.2.0 do not check the version, so
-# they must fail to parse such a snapshot, and no Protobuf message starts with a zero byte.
+# Starts every snapshot above metadata version 1. No Protobuf message starts with a zero byte.
 _MARKER = b"\0"
 # Tags of length-delimited fields: field number << 3 | 2.
 _SNAPSHOT_TOPIC = bytes([12 << 3 | 2])

@@ -118,6 +118,8 @@ SCHEMAS_VERSION = 17
 FRAME_FOLDERS_VERSION = 17
 #: The version from which every broker follows the hash of a topic's keys.
 KEY_HASH_VERSION = 18
+#: The lowest version at which a cluster runs. A controller raises a lower one when it starts.
+OLDEST_VERSION = 17
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 

@@ -204,12 +204,9 @@ class Consensus(Protocol):
         True if another voter is now the leader, and False if this node was not the leader or no
         voter was elected within an election timeout. Nothing may be proposed here afterwards."""
 
-    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
         """Commit an entry and return the result of ``apply``. Raises NotProposed or OutcomeUnknown.
-        Always ends within ``timeout_ms``.
-
-        A voter of release 0.2.0 or older skips an entry that it does not understand. If the entry
-        is ``marked``, that voter exits instead."""
+        Always ends within ``timeout_ms``."""
 
     async def change_membership(self, wanted: Membership, timeout_ms: int) -> None:
         """Commit a membership that differs from ``membership`` by at most one voter, has this node

@@ -132,5 +132,4 @@ class RaftEnvelope(Struct, frozen=True):
 
     sender_term: int
     message: Message
-    #: None from releases up to 0.6.0.
     history: History | None = None

@@ -109,7 +109,7 @@ class InstantConsensus:
         """Return False, because there is no other voter to hand over to."""
         return False
 
-    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
         await asyncio.sleep(0)
         if not self.is_leader:
             raise NotProposed("not the leader", self._leader_id)

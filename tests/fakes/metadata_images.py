@@ -141,6 +141,12 @@ def image_with(*node_ids: int, roles: tuple[str, ...] = ("broker",)) -> Image:
     return with_nodes(image, *node_ids, roles=roles)
 
 
+def running_image(*node_ids: int) -> Image:
+    """Like ``image_with``, at the latest metadata version, as in a running cluster."""
+    image = image_with(*node_ids)
+    return after(image, raise_version(image))
+
+
 def with_nodes(image: Image, *node_ids: int, roles: tuple[str, ...] = ("broker",)) -> Image:
     """The image with further live nodes."""
     for node_id in node_ids:

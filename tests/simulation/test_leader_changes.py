@@ -4,14 +4,13 @@ import pytest
 
 from millstream_server.broker.lifecycle import reconciler
 from millstream_server.broker.state.partition import Partition
-from tests.simulation.world.nodes import LAST_HELD_BACK_SEED
 from tests.simulation.world.plan import Fault, WriterPlan
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.scenes import draw_scene, leads, link, scene_plan
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
 
-SEED = LAST_HELD_BACK_SEED + 1
+SEED = 101
 
 
 def test_planned_moves_keep_records_with_acks_1() -> None:

@@ -28,11 +28,3 @@ def test_no_replica_deletes_a_record(error, share, other):
     report = play(plan)
     assert report.violations == [], tell(plan, report)
     assert {"wrong_clocks", other} <= report.faults.keys()
-
-
-def test_no_replica_deletes_a_record_below_metadata_version_16():
-    faults = [Fault(2.0, "wrong_clocks", AHEAD, amount=1.0, lasts_s=5.0)]
-    plan = scene_plan(faults, voters=3, hands_over=False)
-    report = play(plan)
-    assert report.violations == [], tell(plan, report)
-    assert "wrong_clocks" in report.faults

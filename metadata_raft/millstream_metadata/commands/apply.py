@@ -187,7 +187,7 @@ def _change_reassignment_throttle(
 def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
     builder.security = changed(builder.security, command)
     removed = {*command.removed_provider_accounts, *command.removed_provider_users}
-    # Nodes of older releases do not mark owners, and must compute the same catalog revision.
+    # Entries of lower versions marked no owners, and must replay to the same catalog revision.
     if removed and builder.metadata_version >= IDENTITY_VERSION:
         builder.catalog = builder.catalog.with_provider_owners(removed)
 

@@ -11,7 +11,6 @@ from typing import Any
 
 from millstream.v1.metadata_service_pb2 import AcceptClockResponse
 from millstream_metadata.backups import check_imported
-from millstream_metadata.catalog import check_destination_allowed, check_rule_allowed
 from millstream_metadata.clock.decisions import accept, next_to_accept
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
@@ -25,15 +24,6 @@ from millstream_metadata.decisions.topic_batches import decide_batch
 from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
 from millstream_metadata.local_names import users_losing_credentials
-from millstream_metadata.metadata_version import (
-    RETENTION_VERSION,
-    SCHEMAS_VERSION,
-    SINGLE_SIGN_ON_VERSION,
-    check_allowed,
-    check_dashboards_allowed,
-    check_parsers_allowed,
-    check_policies_allowed,
-)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -137,23 +127,12 @@ def _alter_security(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
     command = command_pb.MetadataCommand(change_security=body.change)
-    if image.metadata_version >= SINGLE_SIGN_ON_VERSION:
-        former_users = users_losing_credentials(image.security, body.change)
-        command.change_security.local_names.extend(former_users)
+    former_users = users_losing_credentials(image.security, body.change)
+    command.change_security.local_names.extend(former_users)
     return Decision(pb.ExecuteResponse(), (command,))
 
 
 def _alter_catalog(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
-    if body.change.parsers:
-        check_parsers_allowed(image.metadata_version)
-    if body.change.policies:
-        check_policies_allowed(image.metadata_version)
-    if body.change.dashboards:
-        check_dashboards_allowed(image.metadata_version)
-    for record in body.change.rules:
-        check_rule_allowed(record.rule.kind, image.metadata_version)
-    for destination in body.change.destinations:
-        check_destination_allowed(destination.kind, image.metadata_version)
     if body.change.revision != image.catalog.revision + 1:
         return Decision(pb.ExecuteResponse(stale_catalog=True))
     creations = topics.alert_topics(image, topic_id, defaults) if body.change.rules else []
@@ -164,7 +143,6 @@ def _alter_catalog(image: Image, body: Any, topic_id: bytes, defaults: ClusterDe
 def _change_schemas(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    check_allowed("schemas", SCHEMAS_VERSION, image.metadata_version)
     if body.next_id:  # A new id must not precede the ids of a backup.
         check_imported(image, restores=defaults.restores)
     if body.revision != image.schemas.revision + 1:
@@ -177,9 +155,7 @@ def _confirm_retention(
 ) -> Decision:
     if not body.settings:
         raise ServiceError(Reason.INVALID_REQUEST, "settings: this field is required")
-    # Below this version, the feature gate rejects the command and names the nodes at fault.
-    is_stored = image.metadata_version >= RETENTION_VERSION
-    if is_stored and image.retention.confirmed(body.settings) == image.retention:
+    if image.retention.confirmed(body.settings) == image.retention:
         return Decision(pb.ExecuteResponse())
     command = command_pb.ConfirmRetention(settings=setting_records(body.settings))
     return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(confirm_retention=command),))

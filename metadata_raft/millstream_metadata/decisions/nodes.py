@@ -5,12 +5,9 @@ Like ``decide.py``, this module has only pure functions.
 
 from collections.abc import Iterable, Sequence
 
-from millstream_metadata.decisions.version import supported_version
 from millstream_metadata.image import Image, NodeState
 from millstream_metadata.metadata_version import (
     FIRST_VERSION,
-    LISTENERS_VERSION,
-    LOG_TOPICS_VERSION,
 )
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -49,7 +46,7 @@ def decide_registration(
             f"the node belongs to cluster {registration.cluster_id!r}, but this is cluster "
             f"{image.cluster_id!r}: check its data.dir and controller.quorum.voters",
         )
-    supported = supported_version(registration.metadata_versions)
+    supported = registration.metadata_versions.supported or FIRST_VERSION
     if supported < image.metadata_version:
         # Every release exits with the message of CLUSTER_MISMATCH, but retries after most reasons.
         raise ServiceError(
@@ -92,9 +89,7 @@ def decide_registration(
                 previous_epoch=registration.previous_epoch if lists_all_logs else 0,
                 clean_shutdown=registration.clean_shutdown and lists_all_logs,
                 session_timeout_ms=session_timeout_ms,
-                supported_metadata_version=(
-                    supported if image.metadata_version > FIRST_VERSION else 0
-                ),
+                supported_metadata_version=supported,
                 cut_logs=[
                     command_pb.PartitionId(topic_id=log.topic_id, partition=log.partition)
                     for log in (registration.cut_logs if lists_all_logs else ())
@@ -131,10 +126,8 @@ def _check_address(
 
 
 def decide_listeners(image: Image, registration: pb.Registration) -> Commands:
-    """The command that stores the named listeners of a node, if the image lacks them and the
-    metadata version allows it. The controller decides this again with every heartbeat, because the
-    version may be raised long after the registration."""
-    if not registration.listeners or image.metadata_version < LISTENERS_VERSION:
+    """The command that stores the named listeners of a node, if the image lacks them."""
+    if not registration.listeners:
         return ()
     known = image.nodes.get(registration.node_id)
     if known and known.incarnation_id == registration.incarnation_id and known.listeners:
@@ -149,7 +142,7 @@ def decide_listeners(image: Image, registration: pb.Registration) -> Commands:
 
 def decide_log_topics(image: Image, registration: pb.Registration) -> Commands:
     """Like ``decide_listeners``, for the log topics of a node."""
-    if not registration.log_topics or image.metadata_version < LOG_TOPICS_VERSION:
+    if not registration.log_topics:
         return ()
     known = image.nodes.get(registration.node_id)
     if known and known.incarnation_id == registration.incarnation_id and known.log_topics:

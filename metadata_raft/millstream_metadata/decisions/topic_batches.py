@@ -12,7 +12,6 @@ from typing import Any
 from millstream_metadata.decisions import topics
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import TOPIC_BATCHES_VERSION, check_allowed
 from millstream_metadata.partitions.placement import ClusterLoad
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -31,7 +30,6 @@ _GROWING: Mapping[str, Callable[..., Decision]] = {
 
 def decide_batch(image: Image, body: Any, random_id: bytes, defaults: ClusterDefaults) -> Decision:
     """Decide the first write of a batch, and as many of the following writes as fit."""
-    check_allowed("batches of topics", TOPIC_BATCHES_VERSION, image.metadata_version)
     reply = pb.ExecuteResponse(topic_batch=pb.TopicBatchResponse())
     results = reply.topic_batch.results
     commands: list[command_pb.MetadataCommand] = []

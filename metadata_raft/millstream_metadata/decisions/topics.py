@@ -1,9 +1,9 @@
 """Decisions on topics and their configuration.
 
-A new partition may have replicas on brokers that are down. Voters of version 0.2.0 reject such a
-broker in AddTopic and AddPartitions, and every voter must compute the same image. So the partition
-is created on its available brokers, with the min.insync.replicas of its full replication factor,
-and the same entry starts a reassignment that adds the other brokers outside of the ISR. The
+A new partition may have replicas on brokers that are down. AddTopic and AddPartitions reject such a
+broker, and that rule cannot change, because stored logs must replay to the same image. So the
+partition is created on its available brokers, with the min.insync.replicas of its full replication
+factor, and the same entry starts a reassignment that adds the other brokers outside of the ISR. The
 reassignment ends when they have caught up.
 
 Like ``decide.py``, this module has only pure functions.
@@ -29,9 +29,6 @@ from millstream_metadata.image import (
 )
 from millstream_metadata.metadata_version import (
     KEY_HASH_VERSION,
-    check_backups_allowed,
-    check_queues_allowed,
-    check_transactions_allowed,
 )
 from millstream_metadata.partitions.placement import (
     ClusterLoad,
@@ -40,11 +37,8 @@ from millstream_metadata.partitions.placement import (
 )
 from millstream_metadata.partitions.redundancy import automatic_factor
 from millstream_metadata.topics import (
-    dead_letter_sources,
     key_hash,
     queue_retention,
-    required_schemas,
-    search_mode,
     tiering,
     topic_config,
 )
@@ -97,7 +91,7 @@ def create_topic(
     load: ClusterLoad | None = None,
 ) -> Decision:
     check_topic_name(body.name)
-    _refuse_reserved(image, body.name)
+    _refuse_reserved(body.name)
     if body.name in image.topic_ids:
         raise ServiceError(Reason.TOPIC_ALREADY_EXISTS, f"topic {body.name} exists already")
     command = _addition(
@@ -209,10 +203,7 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
 
 
 def _check_settings(stored: Mapping[str, str], metadata_version: int) -> None:
-    queue_retention.check_settings(stored, metadata_version)
-    dead_letter_sources.check_settings(stored, metadata_version)
-    required_schemas.check_settings(stored, metadata_version)
-    search_mode.check_settings(stored, metadata_version)
+    queue_retention.check_settings(stored)
     key_hash.check_settings(stored, metadata_version)
 
 
@@ -268,7 +259,6 @@ def ensure_offsets_topic(
 def ensure_transactions_topic(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    check_transactions_allowed(image.metadata_version)
     if image.transaction_shards:
         return Decision(pb.ExecuteResponse())
     if TRANSACTIONS_TOPIC in image.topic_ids:
@@ -285,7 +275,6 @@ def ensure_transactions_topic(
 def ensure_share_groups_topic(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    check_queues_allowed(image.metadata_version)
     if image.queue_shards:
         return Decision(pb.ExecuteResponse())
     if SHARE_GROUPS_TOPIC in image.topic_ids:
@@ -319,7 +308,6 @@ def alert_topics(
 def ensure_erasures_topic(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    check_backups_allowed(image.metadata_version)
     if (topic := image.topic(ERASURES_TOPIC)) is None:
         configs = _ERASURES_TOPIC_CONFIGS
         return _internal_topic(image, ERASURES_TOPIC, topic_id, 1, configs, defaults)
@@ -359,7 +347,7 @@ def create_restored_topic(
 def check_restorable(image: Image, body: pb.CreateRestoredTopic) -> None:
     """Raise ServiceError unless a running cluster can restore a topic."""
     check_topic_name(body.name)
-    _refuse_reserved(image, body.name)
+    _refuse_reserved(body.name)
     if body.name in image.topic_ids:
         raise ServiceError(
             Reason.TOPIC_ALREADY_EXISTS,
@@ -407,8 +395,8 @@ def _internal_topic(
     return Decision(pb.ExecuteResponse(), _creation(image, command))
 
 
-def _refuse_reserved(image: Image, name: str) -> None:
-    if name in INTERNAL_TOPICS and image.metadata_version >= INTERNAL_TOPICS[name]:
+def _refuse_reserved(name: str) -> None:
+    if name in INTERNAL_TOPICS:
         raise ServiceError(Reason.INTERNAL_TOPIC, f"{name} is internal and is created on first use")
 
 
@@ -418,7 +406,7 @@ def auto_create_topic(
     if body.name in image.topic_ids:
         return Decision(pb.ExecuteResponse())
     check_topic_name(body.name)
-    _refuse_reserved(image, body.name)
+    _refuse_reserved(body.name)
     if not (defaults.auto_create_topics or (body.is_log_topic and defaults.auto_create_log_topics)):
         raise ServiceError(
             Reason.UNKNOWN_TOPIC,

@@ -4,9 +4,6 @@ The *members* of a cluster are all voters, learners and registered nodes, includ
 are down or fenced. A member's report counts only while its connection to the active controller is
 open, because a node that has stopped may return with an older release. Reports are never stored, so
 they add nothing to the log or to snapshots that an older node would drop.
-
-Voters of 0.2.0 would skip an unknown command instead of exiting. The entry of a raise therefore
-starts with a zero byte that they cannot parse. They exit even if the raise is rejected.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,19 +15,14 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import (
     COMMAND_VERSIONS,
     FIRST_VERSION,
-    IDENTITY_VERSION,
     LATEST_VERSION,
-    LOG_TOPICS_VERSION,
-    SINGLE_SIGN_ON_VERSION,
-    TRACES_VERSION,
+    OLDEST_VERSION,
 )
-from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, names_log_topics
-from millstream_metadata.security.principals import GROUP_PREFIX
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 Cause = Literal["disconnected", "software", "setting"]
-#: The reports of the connected nodes, by node id. An older release sends an empty report.
+#: The reports of the connected nodes, by node id.
 Reports = Mapping[int, pb.MetadataVersionReport]
 
 
@@ -54,11 +46,6 @@ def own_report(configured_max: int) -> pb.MetadataVersionReport:
     return pb.MetadataVersionReport(supported=LATEST_VERSION, configured_max=configured_max)
 
 
-def supported_version(report: pb.MetadataVersionReport) -> int:
-    """The highest version that the reporting node's software supports."""
-    return report.supported or FIRST_VERSION
-
-
 def version_limits(
     image: Image, voter_ids: Iterable[int], voters: Reports, sessions: Reports
 ) -> list[VersionLimit]:
@@ -77,34 +64,35 @@ def version_limits(
 def _limit(image: Image, node_id: int, report: pb.MetadataVersionReport | None) -> VersionLimit:
     if report is None:
         return VersionLimit(node_id, image.metadata_version, "disconnected")
-    supported = supported_version(report)
-    if 0 < report.configured_max < supported:
+    if 0 < report.configured_max < report.supported:
         return VersionLimit(node_id, report.configured_max, "setting")
-    return VersionLimit(node_id, supported, "software")
+    return VersionLimit(node_id, report.supported, "software")
 
 
 def decide_raise(image: Image, limits: Sequence[VersionLimit]) -> tuple[pb.MetadataCommand, ...]:
     """The command that raises the version as far as all members allow; none if it cannot rise."""
-    version = min((limit.version for limit in limits), default=LATEST_VERSION)
+    allowed = min((limit.version for limit in limits), default=LATEST_VERSION)
+    version = max(allowed, OLDEST_VERSION)
     if version <= image.metadata_version:
         return ()
     command = pb.RaiseMetadataVersion(
-        version=version,
-        expected_next_node_epoch=image.next_node_epoch,
-        is_initial=version >= TRACES_VERSION and _is_new(image),
+        version=version, expected_next_node_epoch=image.next_node_epoch, is_initial=_is_new(image)
     )
     return (pb.MetadataCommand(raise_metadata_version=command),)
 
 
 def decide_start(image: Image, limits: Sequence[VersionLimit]) -> tuple[pb.MetadataCommand, ...]:
-    """The raise that an elected controller commits before it decides anything else.
+    """The raise that an elected controller commits before it decides anything else, so that no
+    decision sees a version below ``OLDEST_VERSION``.
 
     A new cluster does not wait for its absent voters, because its first topics would otherwise get
     the defaults of an earlier release for good.
     """
-    if not _is_new(image):
+    if image.metadata_version >= OLDEST_VERSION:
         return ()
-    return decide_raise(image, [limit for limit in limits if limit.cause != "disconnected"])
+    if _is_new(image):
+        limits = [limit for limit in limits if limit.cause != "disconnected"]
+    return decide_raise(image, limits)
 
 
 def _is_new(image: Image) -> bool:
@@ -121,37 +109,14 @@ def check_proposable(
     """
     for command in commands:
         kind = command.WhichOneof("kind") or ""
-        is_raise = kind == "raise_metadata_version"
-        needed = command.raise_metadata_version.version if is_raise else 0
-        needed = max(needed, COMMAND_VERSIONS[kind])
-        feature: str = kind
-        # An older node would store such an ACL and apply it to no topic, even if it denies access.
-        if any(map(names_log_topics, command.change_security.acls)):
-            feature = f"an ACL for {LOG_TOPICS_NAME}"
-            needed = LOG_TOPICS_VERSION
-        if group_feature := _feature_of_user_groups(command):
-            feature = group_feature
-            needed = SINGLE_SIGN_ON_VERSION
-        if command.change_security.provider_accounts:
-            feature = "binding a user name to an account"
-            needed = IDENTITY_VERSION
+        needed = max(command.raise_metadata_version.version, COMMAND_VERSIONS[kind])
         if needed <= image.metadata_version:
             continue
         blocking = [str(limit) for limit in limits if limit.version < needed]
-        if blocking or not is_raise:
+        if blocking or kind != "raise_metadata_version":
             raise ServiceError(
                 Reason.UNSUPPORTED,
-                f"{feature} needs metadata version {needed}, but the cluster is at version "
+                f"{kind} needs metadata version {needed}, but the cluster is at version "
                 f"{image.metadata_version}: "
                 + ("; ".join(blocking) or "the controller is about to raise it, so try again"),
             )
-
-
-def _feature_of_user_groups(command: pb.MetadataCommand) -> str:
-    """Name the part of a command that a node without user groups would ignore, if there is one."""
-    change = command.change_security
-    if any(acl.principal.startswith(GROUP_PREFIX) for acl in change.acls):
-        return "an ACL for a user group"
-    if change.provider_users or any(record.token.single_sign_on for record in change.tokens):
-        return "storing the user groups of a login"
-    return ""

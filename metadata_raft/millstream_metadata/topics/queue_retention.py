@@ -6,7 +6,6 @@ job may arrive long before any worker has created its queue.
 
 from collections.abc import Mapping
 
-from millstream_metadata.metadata_version import QUEUE_RETENTION_VERSION, check_allowed
 from millstream_metadata.topics.config_key import ConfigKey
 from millstream_protocol.errors import Reason, ServiceError
 
@@ -46,12 +45,7 @@ def protecting_queues(configs: Mapping[str, str]) -> frozenset[str]:
     return frozenset(group_ids(configs, QUEUES) + group_ids(configs, DEAD_LETTER_QUEUES))
 
 
-def check_settings(configs: Mapping[str, str], metadata_version: int) -> None:
-    """Raise ServiceError INVALID_CONFIG for too many queues, and UNSUPPORTED if a broker of this
-    cluster might ignore the settings."""
+def check_settings(configs: Mapping[str, str]) -> None:
+    """Raise ServiceError INVALID_CONFIG for too many queues."""
     if len(group_ids(configs, QUEUES)) > _QUEUES_MAX:
         raise ServiceError(Reason.INVALID_CONFIG, f"{QUEUES} names more than {_QUEUES_MAX} queues")
-    if protecting_queues(configs):
-        check_allowed(
-            f"{QUEUES} and {DEAD_LETTER_QUEUES}", QUEUE_RETENTION_VERSION, metadata_version
-        )

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from millstream_metadata.metadata_version import SCHEMAS_VERSION, check_allowed
 from millstream_metadata.topics.config_key import ConfigKey
 
 KEY, VALUE = "key", "value"
@@ -29,9 +28,3 @@ REQUIRED_SCHEMA_KEYS = tuple(
 def required_parts(configs: Mapping[str, str]) -> tuple[str, ...]:
     """Return the parts of a record that must name a schema. The values must be canonical."""
     return tuple(part for part in (KEY, VALUE) if configs.get(setting_of(part)) == "true")
-
-
-def check_settings(configs: Mapping[str, str], metadata_version: int) -> None:
-    """Raise ServiceError UNSUPPORTED if some leader might ignore the settings."""
-    for part in required_parts(configs):
-        check_allowed(f"topics with {setting_of(part)}", SCHEMAS_VERSION, metadata_version)

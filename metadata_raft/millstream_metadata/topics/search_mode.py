@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from millstream_metadata.metadata_version import SCHEMAS_VERSION, check_allowed
 from millstream_metadata.topics.config_key import ConfigKey
 
 _LOGS, _EVENTS = "logs", "events"
@@ -21,10 +20,3 @@ SEARCH_MODE_KEY = ConfigKey(
 def reads_events(configs: Mapping[str, str]) -> bool:
     """Return True if every record of a topic is an event. The values must be canonical."""
     return configs.get(SEARCH_MODE_KEY.name) == _EVENTS
-
-
-def check_settings(configs: Mapping[str, str], metadata_version: int) -> None:
-    """Raise ServiceError UNSUPPORTED if some broker might ignore the setting."""
-    if reads_events(configs):
-        feature = f"topics with {SEARCH_MODE_KEY.name}={_EVENTS}"
-        check_allowed(feature, SCHEMAS_VERSION, metadata_version)

@@ -1,8 +1,8 @@
-"""How the settings of a topic are stored in the metadata, so that 0.2.0 can still read them.
+"""How the settings of a topic are stored in the metadata.
 
-Nodes of 0.2.0 store settings that they do not know, and otherwise ignore them. But they fail on a
-known setting whose value is outside of their limits. Such a setting is therefore stored twice: with
-the nearest value that 0.2.0 accepts, and with the exact value under an internal name.
+Besides the settings that users have made, a topic has internal entries. Releases 0.3.0 to 0.7.0
+stored a value that 0.2.0 could not parse twice: as the nearest value that 0.2.0 accepted, and
+exactly, under an internal name. The next change of the topic's settings removes that substitute.
 """
 
 from collections.abc import Mapping
@@ -32,17 +32,10 @@ def is_internal(name: str) -> bool:
     return name.startswith(_INTERNAL)
 
 
-def to_stored(configs: Mapping[str, str]) -> dict[str, str]:
-    """The stored form of validated settings."""
-    substitutes = _substitutes(configs)
-    exact = {_EXACT + name: configs[name] for name in substitutes if name in configs}
-    return {**configs, **substitutes, **exact}
-
-
 def as_set(stored: Mapping[str, str]) -> dict[str, str]:
     """The settings as users set them."""
     configs = {name: value for name, value in stored.items() if not is_internal(name)}
-    # A controller of 0.2.0 leaves the exact value behind when it changes a setting. So an exact
+    # A controller of 0.2.0 left the exact value behind when it changed a setting. So an exact
     # value counts only while its substitutes are in place.
     for name in (*_RELEASED_LIMITS, "cleanup.policy"):
         if _EXACT + name not in stored:
@@ -57,7 +50,7 @@ def as_set(stored: Mapping[str, str]) -> dict[str, str]:
 
 
 def _substitutes(configs: Mapping[str, str]) -> dict[str, str]:
-    """Return the substitutes that are stored for the values that 0.2.0 cannot parse."""
+    """Return the substitutes that were stored for the values that 0.2.0 could not parse."""
     substitutes = dict(_KEEP_EVERYTHING) if configs.get("cleanup.policy") == "" else {}
     for name, (low, high) in _RELEASED_LIMITS.items():
         if name in configs and not low <= int(configs[name]) <= high:

@@ -26,8 +26,6 @@ from millstream_metadata.topics.stored_configs import (
     ORIGINAL_TIMESTAMP_TYPE,
     TIERED,
     as_set,
-    is_internal,
-    to_stored,
 )
 from millstream_metadata.topics.tiering import TIERING_KEYS
 from millstream_protocol.errors import Reason, ServiceError
@@ -280,8 +278,6 @@ def altered(
     changes = validate(to_set)
     configs = as_set(stored)
     for name in to_unset:
-        if is_internal(name):  # a broker of 0.2.0 names these when it replaces all settings
-            continue
         config_key(name)
         if name in changes:
             raise ServiceError(Reason.INVALID_CONFIG, f"{name} is both set and unset")
@@ -321,7 +317,7 @@ def _checked_together(configs: Mapping[str, str]) -> dict[str, str]:
             f"{SEAL_ENABLE}=true conflicts with cleanup.policy=compact, because compacted topics "
             f"cannot be sealed: unset {SEAL_ENABLE}, or use cleanup.policy=delete",
         )
-    return to_stored(configs)
+    return dict(configs)
 
 
 def _is_compacted(configs: Mapping[str, str]) -> bool:

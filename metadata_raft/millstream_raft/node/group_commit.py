@@ -16,8 +16,7 @@ from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.consensus import ENTRY_BYTES_MAX, NotProposed
 from millstream_raft.membership.members import Membership
 
-# Starts a batch that has a marked proposal. No Protobuf message starts with a zero byte, so a voter
-# of release 0.2.0 or older fails to parse the batch, and exits.
+# In logs of releases up to 0.7.0, this byte precedes a batch that raises the metadata version.
 _MARKER = b"\0"
 
 
@@ -35,20 +34,17 @@ class Stage(Enum):
 class Proposal:
     """A proposed entry, a proposed membership, or else a barrier."""
 
-    __slots__ = ("entry", "marked", "membership", "stage", "waiter")
+    __slots__ = ("entry", "membership", "stage", "waiter")
 
     def __init__(
         self,
         entry: bytes | None,
         waiter: "asyncio.Future[tuple[bytes, int]]",
         *,
-        marked: bool = False,
         membership: Membership | None = None,
     ) -> None:
         self.entry = entry
         self.membership = membership
-        #: See ``Consensus.propose``.
-        self.marked = marked
         self.stage = Stage.WAITING
         #: Receives the result and the index. Used only on the event loop.
         self.waiter = waiter
@@ -142,8 +138,7 @@ class ProposalQueue:
 def encode_batch(batch: list[Proposal]) -> bytes:
     """Encode proposals as the content of one log entry. Barriers need no space."""
     entries = [proposal.entry for proposal in batch if proposal.entry is not None]
-    marker = _MARKER if any(proposal.marked for proposal in batch) else b""
-    return marker + storage.RaftEntryBatch(entries=entries).SerializeToString()
+    return storage.RaftEntryBatch(entries=entries).SerializeToString()
 
 
 def decode_batch(content: bytes) -> list[bytes]:

@@ -96,10 +96,12 @@ class PySyncObjConsensus:
         advertised: str = "",
         version: str = "",
         metadata_versions: MetadataVersionReport | None = None,
+        peer_version_min: int = 0,
         rules: frozenset[RaftRule] = ALL_RULES,
     ) -> None:
         """``advertised`` is this node's own host:port, if it is known. ``version`` (of Millstream)
-        and ``metadata_versions`` are sent to the other nodes. ``start`` opens the files and
+        and ``metadata_versions`` are sent to the other nodes. Nodes that do not support the
+        metadata version ``peer_version_min`` are rejected. ``start`` opens the files and
         connections. Raises ValueError for a bad configuration."""
         self._config = config or RaftConfig()
         self._config.validate()
@@ -116,6 +118,7 @@ class PySyncObjConsensus:
         self._rules = rules
         self._version = version
         self._metadata_versions = metadata_versions
+        self._peer_version_min = peer_version_min
         self._listener: CommitListener | None = None
         self._callbacks: list[LeadershipCallback] = []
         self._seen = LeadershipSeen(False, None, 0)
@@ -241,9 +244,9 @@ class PySyncObjConsensus:
                     await self._led.wait()
         return self._seen.leader_id not in (None, self._node_id)
 
-    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
         """Commit an entry and return its result. Raises NotProposed or OutcomeUnknown."""
-        result, _ = await self._make(entry, timeout_ms, marked=marked)
+        result, _ = await self._make(entry, timeout_ms)
         return result
 
     async def change_membership(self, wanted: Membership, timeout_ms: int) -> None:
@@ -276,6 +279,12 @@ class PySyncObjConsensus:
         """Raise ServiceError unless this node may accept a stream from the caller."""
         if not self._running:
             raise ServiceError(Reason.UNAVAILABLE, "the node is starting")
+        if hello.metadata_versions.supported < self._peer_version_min:
+            raise ServiceError(
+                Reason.PERMISSION_DENIED,
+                f"node {hello.from_node_id} runs a release that does not support metadata version "
+                f"{self._peer_version_min}: upgrade the node",
+            )
         initial = self._initial_voter_ids
         if hello.initial_voter_ids and frozenset(hello.initial_voter_ids) != initial:
             raise ServiceError(
@@ -360,14 +369,13 @@ class PySyncObjConsensus:
         entry: bytes | None,
         timeout_ms: int,
         *,
-        marked: bool = False,
         membership: Membership | None = None,
     ) -> tuple[bytes, int]:
         if not self._running or self._loop is None:
             raise NotProposed("the node is not running")
         if not self._seen.is_leader:
             raise NotProposed("this node is not the leader", self._seen.leader_id)
-        proposal = Proposal(entry, self._loop.create_future(), marked=marked, membership=membership)
+        proposal = Proposal(entry, self._loop.create_future(), membership=membership)
         if self._queue.add(proposal):
             self._thread.wake()
         self._pending.add(proposal)

@@ -16,11 +16,9 @@ An empty voter thus never helps a voter with a log, however outdated that is, an
 two have ever exchanged a message. A majority of empty voters does begin a second history, because
 it looks like a first installation. A node stops when it meets another history that has a leader.
 
-Releases up to 0.6.0 name no history, and their messages are always accepted. A history that they
-began has the id 0. So has the log of such a voter in a newer history, once a snapshot has replaced
-entry 2. After its upgrade, that voter takes the id of a history that is known to have had old
-voters. An old voter counts only once it shares the history's log. Its requests for votes do not
-count, because they may come from the only intact voter of an earlier history.
+A history that a release up to 0.6.0 began has the id 0. So has the log of a voter that ran such a
+release in a newer history, once a snapshot has replaced entry 2. That voter takes the id of a
+history that is known to have had old voters.
 """
 
 import enum
@@ -30,8 +28,6 @@ from millstream_raft.interfaces import Random
 from millstream_raft.raft_messages import (
     FIRST_ENTRY,
     KIND_NOTHING,
-    AppendEntries,
-    AppendReply,
     History,
     Message,
     RequestVote,
@@ -110,15 +106,13 @@ class OwnHistory:
     ) -> Meeting:
         """Decide on a message, after storing what it shows about the history. ``is_admitted`` is
         true if the other voters have let this node join with an empty log."""
+        if other is None:
+            return Meeting.ACCEPT
         own_id = self.established_id
         if own_id is None:
             return self._meet_while_blank(sender, other, message, is_admitted=is_admitted)
-        if other is not None and not other.is_established:
+        if not other.is_established:
             return Meeting.NOTIFY
-        if other is None:
-            if self._shares_log(message):
-                self._note_old_voters(own_id)
-            return Meeting.ACCEPT
         other_id = other.history_id or _UNNAMED
         if other_id == own_id or (other.had_old_voters and own_id == _UNNAMED):
             if other.had_old_voters:
@@ -132,22 +126,13 @@ class OwnHistory:
         # Respond once before stopping, so that the other history logs the conflict too.
         return Meeting.NOTIFY if meeting is Meeting.STOP and not is_known else meeting
 
-    def _shares_log(self, message: Message) -> bool:
-        """Return True if a message shows that its sender has an entry of this history."""
-        if isinstance(message, AppendReply):
-            return message.success and message.next_index > FOUNDING_INDEX
-        last = self._entries[-1]
-        return isinstance(message, AppendEntries) and message.previous == (last.index, last.term)
-
     def _note_old_voters(self, history_id: int) -> None:
         if history_id != _UNNAMED and not self._file.had_old_voters:
             self._file.establish(history_id, had_old_voters=True)
 
     def _meet_while_blank(
-        self, sender: int, other: History | None, message: Message, *, is_admitted: bool
+        self, sender: int, other: History, message: Message, *, is_admitted: bool
     ) -> Meeting:
-        if other is None:
-            return Meeting.ACCEPT
         if other.history_id is None:  # A response of an empty voter, which has checked this node.
             return Meeting.IGNORE if is_admitted else Meeting.ACCEPT
         if other.is_established:

@@ -11,6 +11,7 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.commands.state_machine import MetadataStateMachine
 from millstream_metadata.decisions.version import VersionLimit, own_report, version_limits
 from millstream_metadata.delta import Delta
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_raft.consensus import Consensus, StateMachine
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
@@ -84,6 +85,7 @@ def quorum_on_disk(
             advertised=identity.reachable_address,
             version=identity.version,
             metadata_versions=own_report(config.metadata_version_max),
+            peer_version_min=OLDEST_VERSION,
             fail_stop=fail_stop,
         )
 

@@ -97,8 +97,6 @@ def check_candidate(
     initial_voter_ids: Set[int],
 ) -> None:
     """Raise ServiceError unless ``found`` describes this node of this quorum at this address."""
-    if not found.node_id:
-        raise _invalid(f"the node at {address} runs an older release: upgrade it first")
     if (found.cluster_id, found.node_id) != (cluster_id, node_id):
         raise _invalid(
             f"{address} is node {found.node_id} of cluster {found.cluster_id}, not node {node_id} "

@@ -68,6 +68,7 @@ class MetadataConfig(Struct, frozen=True):
     # After this time, a handover completes without its leader's report. It is longer than a leader
     # waits for its followers, and shorter than a stopping broker waits for its drain.
     handover_timeout_ms: int = 7_000
+    handover_check_interval_ms: int = 500
     # How often partitions are moved away from decommissioned brokers, and how many partitions of
     # the cluster may move at a time: moving all at once would leave clients no network bandwidth.
     decommission_interval_ms: int = 1_000

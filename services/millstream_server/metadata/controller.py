@@ -257,13 +257,9 @@ class Controller:
         entry = encode_entry(
             list(commands), controller_epoch=controller_epoch, request_id=request_id, reply=reply
         )
-        # A voter that was rolled back to 0.2.0 after a raise must exit instead of skipping it.
-        marked = any(command.HasField("raise_metadata_version") for command in commands)
         begun_ms = self._clock.monotonic_ms()
         try:
-            data = await self._consensus.propose(
-                entry, self._config.proposal_timeout_ms, marked=marked
-            )
+            data = await self._consensus.propose(entry, self._config.proposal_timeout_ms)
         except NotProposed as error:
             if not self._consensus.is_leader:
                 raise self.not_controller() from None
@@ -374,8 +370,8 @@ def _draw_producer_id_base(generator: random.Random) -> int:
         id = (30 random bits, not all zero) * 2^32 + counter
 
     The counter keeps the first 2^32 ids of one history distinct. Two histories repeat an id only if
-    they draw the same base, with a probability of 2^-30. The base is not replicated, so voters of
-    every release compute the same image. Coordinator shards and older controllers use the plain
-    counter, which is below every base. Ids fit into Kafka's signed 64-bit field.
+    they draw the same base, with a probability of 2^-30. The base is not replicated, so all voters
+    compute the same image. Coordinator shards use the plain counter, which is below every base.
+    Ids fit into Kafka's signed 64-bit field.
     """
     return generator.randrange(1, 1 << 30) << 32

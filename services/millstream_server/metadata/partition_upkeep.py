@@ -33,7 +33,6 @@ _log = structlog.get_logger()
 # The maximum number of consecutive batches of one kind. Client writes are decided between two
 # batches, and each batch is decided on a new image.
 _BATCHES_MAX = 100
-_HANDOVER_CHECK_MS = 500
 
 
 class PartitionUpkeep:
@@ -68,7 +67,7 @@ class PartitionUpkeep:
         config = self._config
         self._spawn(config.decommission_interval_ms, self.move_replicas_away)
         self._spawn(config.impaired_leader_interval_ms, self.replace_impaired_leaders)
-        self._spawn(_HANDOVER_CHECK_MS, self.complete_overdue_handovers)
+        self._spawn(self._config.handover_check_interval_ms, self.complete_overdue_handovers)
         if config.auto_leader_rebalance:
             self._spawn(config.leader_imbalance_check_interval_ms, self.balance_leaders)
 

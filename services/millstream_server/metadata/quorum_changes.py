@@ -10,7 +10,6 @@ from collections.abc import Callable, Set
 import structlog
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.metadata_version import MEMBERSHIP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
 from millstream_raft.membership import changes
@@ -57,7 +56,6 @@ class QuorumChanges:
         async with self._changing:
             # This also waits for a change whose caller has given up.
             await self._controller.read_barrier()
-            self._check_version()
             try:
                 if request.change == public.QUORUM_CHANGE_ADD:
                     await self._add(request.node_id, address)
@@ -78,18 +76,6 @@ class QuorumChanges:
             except OutcomeUnknown as error:
                 raise ServiceError(Reason.QUORUM_UNAVAILABLE, str(error)) from None
         return public.AlterQuorumResponse()
-
-    def _check_version(self) -> None:
-        version = self._controller.image.metadata_version
-        if version >= MEMBERSHIP_VERSION:
-            return
-        limits = self._controller.version_limits()
-        blocking = [str(limit) for limit in limits if limit.version < MEMBERSHIP_VERSION]
-        raise ServiceError(
-            Reason.UNSUPPORTED if blocking else Reason.VERSION_CONFLICT,
-            f"changing the quorum needs metadata version {MEMBERSHIP_VERSION}, but the cluster is "
-            f"at version {version}: " + ("; ".join(blocking) or "it is about to be raised"),
-        )
 
     async def _add(self, node_id: int, address: str) -> None:
         membership = self._consensus.membership

@@ -139,6 +139,7 @@ class ControllerServicer:
             node_id=status.node_id,
             advertised_address=self._identity.reachable_address,
             is_blank=status.history_id is None,
+            raises_version_at_start=True,
         )
 
     async def alter_quorum(

@@ -6,7 +6,6 @@ import structlog
 
 from millstream_metadata.clock.decisions import ClockEvidence, observe, steady_now_ms
 from millstream_metadata.clock.state import ClockState
-from millstream_metadata.metadata_version import CLOCK_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.clock_pb2 import ClockReading, ClockReport
 from millstream_protocol.v1.metadata_command_pb2 import MetadataCommand
@@ -45,8 +44,6 @@ class Timekeeper:
     async def note(self, node_id: int, report: ClockReport) -> None:
         """Take note of a node's clocks, and store the time if necessary. Raises ServiceError if
         the node cannot get a reading."""
-        if self._controller.image.metadata_version < CLOCK_VERSION:
-            return
         if not report.HasField("steady_ms"):
             await self._await_running_nodes(node_id, report)
         elif self._storing.locked():

@@ -18,7 +18,7 @@ from prometheus_client import CollectorRegistry, Gauge, Info
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import LISTENERS_VERSION, highest_allowed
+from millstream_metadata.metadata_version import highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
@@ -39,6 +39,8 @@ from millstream_server.node.files.data_folder import DataFolder, DataFolderError
 from millstream_server.node.files.voters_file import VotersFile
 from millstream_server.node.network.node_dial import dial_with
 from millstream_server.node.network.ports import BindError, Certificates, Ports
+from millstream_server.node.quorum.running_version import check_running_version
+from millstream_server.node.quorum.voter_reports import without
 from millstream_server.node.stateful_set import wait_until_update_may_continue
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
@@ -169,6 +171,10 @@ class Node:
             await self._clock_marker.start(self._cluster_clock)
         self._certificates = self._load_certificates(cluster_id)
         self._secret = secret_files.node_secret(self._config)
+        self._dial_others = dial_with(
+            self._config.node_id, self._certificates.of_node, self._secret
+        )
+        await self._check_running_version()
         self._security_config = settings.security_config(
             self._config,
             secret_files.admin_token_hash(self._config),
@@ -241,7 +247,7 @@ class Node:
 
     async def wait_for_metadata_version(self) -> None:
         """Wait until the cluster has the highest metadata version that this node allows, and
-        has stored the node's named listeners if that version can."""
+        has stored the node's named listeners."""
         assert self._view is not None
         wanted = highest_allowed(self._config.metadata_version_max)
         while (image := self._view.image).metadata_version < wanted or self._is_unlisted(image):
@@ -259,8 +265,7 @@ class Node:
         """True if the controller is about to store the named listeners of this node."""
         assert self._ports is not None
         node = image.node(self._config.node_id)
-        is_storable = bool(self._ports.named) and image.metadata_version >= LISTENERS_VERSION
-        return is_storable and node is not None and not node.listeners
+        return bool(self._ports.named) and node is not None and not node.listeners
 
     async def _take_part(self, view: ClusterView) -> None:
         if self._broker is None and self._coordinator is None:
@@ -343,6 +348,14 @@ class Node:
         owner = FolderIdentity(config.cluster_id, config.node_id)
         self._folder.write_identity(owner)
         return owner
+
+    async def _check_running_version(self) -> None:
+        stored = self._voters_file.read()
+        voters = {**(stored.voters if stored else {}), **self._config.voters}
+        try:
+            await check_running_version(without(voters, self._config.node_id), self._dial_others)
+        except ServiceError as error:
+            raise NodeStartError(error.message) from None
 
     def _load_certificates(self, cluster_id: str) -> Certificates:
         try:
@@ -432,8 +445,7 @@ class Node:
         listener = self._ports.own_address
         alone = {config.node_id: identity.reachable_address or listener}
         voters = tuple((config.voters or alone).items())
-        dial_others = dial_with(config.node_id, self._certificates.of_node, self._secret)
-        dial = dialling_itself_at(listener, config.node_id, dial_others)
+        dial = dialling_itself_at(listener, config.node_id, self._dial_others)
         if "metadata" in identity.roles:
             from millstream_server.backup.metadata.feature import attach_backup_import
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
@@ -673,7 +685,8 @@ class Node:
             if error.reason in (Reason.NODE_ID_IN_USE, Reason.CLUSTER_MISMATCH):
                 raise NodeStartError(str(error)) from None
             _log.warning("waiting for the metadata quorum", reason=str(error))
-            return None
+        await self._check_running_version()  # The quorum may have had no leader at the start.
+        return None
 
     # Stopping
 

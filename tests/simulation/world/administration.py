@@ -12,7 +12,6 @@ from millstream._errors import MillstreamError
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import transaction_service_pb2 as transaction
-from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import ServiceError
 from tests.checker.history import History
 from tests.simulation.world.clients import Writer, client_process, opener
@@ -251,14 +250,8 @@ class Operator:
 
     async def _trim(self, request: broker.DeleteRecordsRequest) -> None:
         world = self._world
-        is_lasting = all(
-            machine.view.image.metadata_version >= HANDOVER_VERSION
-            for machine in world.brokers
-            if machine.serves
-        )
         (result,) = (await self._client.call(methods.DELETE_RECORDS, request)).results
-        is_lasting &= world.decisions.newest.metadata_version >= HANDOVER_VERSION
-        if is_lasting and not result.error:
+        if not result.error:
             key = (result.topic, result.partition)
             before = request.deletions[0].before_offset
             world.trimmed_below[key] = max(before, world.trimmed_below.get(key, 0))

@@ -37,8 +37,7 @@ def with_clock_jumps(plan: Plan) -> Plan:
     if plan.seed % 3 == 0:
         faults.append(Fault(end_s, "wrong_clocks", amount=_ALL))
     ordered = sorted((*plan.faults, *faults), key=lambda fault: fault.at)
-    # Without handovers, the cluster has metadata version 15, which cannot store the time either.
-    return replace(plan, faults=tuple(ordered), hands_over=True)
+    return replace(plan, faults=tuple(ordered))
 
 
 class ClockFaults:

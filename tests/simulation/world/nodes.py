@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.decisions.decision import ClusterDefaults
-from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.backup.metadata.feature import attach_backup_import
 from millstream_server.broker.resources.config import BrokerConfig
@@ -472,11 +471,6 @@ class SimReconnectProbe:
         )
 
 
-# Up to this seed, metadata.version.max holds the cluster at version 1, as during an upgrade. Larger
-# seeds, and schedules with transactions or sealing, let the controller raise the version.
-LAST_HELD_BACK_SEED = 100
-
-
 class MetadataMachine(Machine):
     """A metadata node. Its durable state is in the world's quorum."""
 
@@ -489,21 +483,14 @@ class MetadataMachine(Machine):
         server = SimServer(world.network, process)
         server.add_insecure_port(self.address)
 
-        settings = world.settings
-        needs_features = settings.has_transactions or settings.has_sealing or settings.has_archive
-        needs_features |= world.has_schemas
-        held_back = world.seed <= LAST_HELD_BACK_SEED and not (
-            needs_features or world.tokens.are_sent or world.queues or settings.has_wrong_clocks
-        )
-        version_max = 1 if held_back else 0
-        config = settings.metadata
+        config = world.settings.metadata
         if not world.hands_over:
-            config = replace(config, metadata_version_max=HANDOVER_VERSION - 1)
+            config = replace(config, handover_timeout_ms=1, handover_check_interval_ms=5)
 
         def consensus(machine: Any) -> ModelConsensus:
             judged = JudgedMachine(machine, world.decisions)
             self.consensus = ModelConsensus(
-                world.quorum, process, self.node_id, judged, version_max, dict(world.voters)
+                world.quorum, process, self.node_id, judged, dict(world.voters)
             )
             return self.consensus
 
@@ -547,7 +534,6 @@ class Settings:
         self.cluster_id = CLUSTER_ID
         self.has_archive = tiering or backup is not None
         self.has_sealing = sealing
-        self.has_wrong_clocks = False
         self.has_transactions = transactions is not None
         self.broker = BrokerConfig(
             topic_defaults=topic_configs,
@@ -594,7 +580,6 @@ class Settings:
 
     def expect_wrong_clocks(self) -> None:
         """Check the ages of records and committed offsets within any fault."""
-        self.has_wrong_clocks = True
         self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
         self.coordinator = replace(self.coordinator, expiry_interval_ms=_RETENTION_MS)
 

@@ -261,7 +261,7 @@ class Plan:
     queue: QueuePlan | None = None
     # True if the SDK's producers and queue workers use every public call, and cancel some.
     varies_calls: bool = False
-    # False holds the metadata version back, as during an upgrade, so that leaders move abruptly.
+    # False lets every handover time out at once, so that leaders move abruptly.
     # Logs then diverge, and leaders are deposed without knowing it.
     hands_over: bool = True
 

@@ -15,7 +15,6 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from millstream_metadata.image import Image, PartitionState
-from millstream_metadata.metadata_version import HANDOVER_VERSION
 from tests.checker.history import Send
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.nodes import BrokerMachine
@@ -124,7 +123,7 @@ class Promises:
         self._replicas[key] |= set(now.replicas)
         if was is None:
             self._led_at[key] = -_DEPOSED_S
-        elif was.leader_id != now.leader_id and not self._is_lossless(key, was, now, after):
+        elif was.leader_id != now.leader_id and not self._is_lossless(key, was, now):
             self._led_at[key] = at
         if now.handover is None:
             self._handover_at.pop(key, None)
@@ -134,12 +133,10 @@ class Promises:
             event = _Event(at, node_id, after.nodes[node_id].epoch, joins=True)
             self._joined[key].append(event)
 
-    def _is_lossless(
-        self, key: LogKey, was: PartitionState, now: PartitionState, after: Image
-    ) -> bool:
+    def _is_lossless(self, key: LogKey, was: PartitionState, now: PartitionState) -> bool:
         """Return True if a change of leader was planned, and the successor could catch up."""
         is_planned = was.leader_id in now.isr and now.leader_id in was.isr
-        if not is_planned or after.metadata_version < HANDOVER_VERSION:
+        if not (is_planned and self._world.hands_over):
             return False
         former = next(one for one in self._world.brokers if one.node_id == was.leader_id)
         if former.serves and former.app.replicas.context.disk.refuses:

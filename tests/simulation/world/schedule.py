@@ -167,7 +167,6 @@ class _Schedule:
         # The bucket and its newest point just before the faults were healed.
         self.remains: tuple[dict[str, bytes], Backup] | None = None
         world.tokens.are_sent = plan.has_policies
-        world.has_schemas = plan.has_schemas
         world.events.are_sent = plan.has_events
         world.has_typed_topics = plan.has_typed_topics
         if plan.erases or plan.has_policies:

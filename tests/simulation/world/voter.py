@@ -34,7 +34,6 @@ class ModelConsensus:
         process: Process,
         node_id: int,
         machine: StateMachine,
-        metadata_version_max: int = 0,
         addresses: Mapping[int, str] | None = None,
     ) -> None:
         # The simulated voters never change. ``make campaign NAME=raft-fuzz`` covers changes of the
@@ -42,7 +41,6 @@ class ModelConsensus:
         voters = addresses or dict.fromkeys(quorum.voter_ids, "")
         self.membership = self.committed_membership = Membership(0, voters)
         self.initial_voter_ids = frozenset(voters)
-        self._metadata_version_max = metadata_version_max
         self._quorum = quorum
         self._process = process
         self.node_id = node_id
@@ -86,11 +84,7 @@ class ModelConsensus:
     @property
     def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
         """See ``Consensus``. All simulated voters run the same release."""
-        return {
-            one: own_report(self._metadata_version_max)
-            for one in self._quorum.running
-            if one != self.node_id
-        }
+        return {one: own_report(0) for one in self._quorum.running if one != self.node_id}
 
     def on_leadership(self, callback: LeadershipCallback) -> None:
         """See ``Consensus``."""
@@ -186,7 +180,7 @@ class ModelConsensus:
 
     # Proposals
 
-    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
         """See ``Consensus``."""
         if len(entry) > ENTRY_BYTES_MAX:
             raise NotProposed("entry too large", self._leader_id)

@@ -62,8 +62,6 @@ class World:
         # True if they serve queues.
         self.queues = queues
         self.hands_over = hands_over
-        # True if clients register schemas.
-        self.has_schemas = False
         # True if the writers' records name schemas.
         self.has_typed_topics = False
         # The offsets below which a trim has succeeded, by topic and partition.

@@ -54,17 +54,14 @@ def test_a_snapshot_keeps_the_catalog_and_a_printed_image_has_no_url():
 def test_the_names_are_reserved_but_an_older_topic_is_not_taken_over():
     with pytest.raises(ServiceError, match="is internal"):
         execute(upgraded(images.image_with(1)), CREATE)
-    image, _ = execute(images.image_with(1), CREATE)
+    image = images.after(images.image_with(1), images.add_topic(1, (1,), name="__alert_state"))
     with pytest.raises(ServiceError, match="which an ordinary topic has"):
         alter(upgraded(image), 1, rules=[RULE])
 
 
-def test_parsers_are_stored_from_metadata_version_11():
+def test_parsers_are_stored():
     parsers = [{"parser": {"name": "shop", "levels": dict.fromkeys("abcdefgh", "info")}}]
     image = images.image_with(1)
-    image = images.after(image, images.raise_version(image, 10))
-    with pytest.raises(ServiceError, match="parsers need metadata version 11"):
-        alter(image, 1, parsers=parsers)
     image, _ = alter(upgraded(image), 1, parsers=parsers)
     restored = decode_image(encode_image(image))
     assert list(restored.catalog.parsers) == ["shop"]
@@ -72,14 +69,11 @@ def test_parsers_are_stored_from_metadata_version_11():
     assert not alter(restored, 2, removed_parsers=["shop"])[0].catalog.parsers
 
 
-def test_newer_destinations_are_stored_from_version_13_and_backed_up_without_secrets():
+def test_destinations_are_stored_and_backed_up_without_secrets():
     headers = dict.fromkeys("abcdefgh", "s3cret")
     template = HOOK | {"kind": 9, "body_template": "1", "content_type": "a/b", "headers": headers}
     mail = HOOK | {"name": "mail", "kind": 4, "recipients": ["a@b"], "sender": "c@d"}
     image = images.image_with(1)
-    image = images.after(image, images.raise_version(image, 12))
-    with pytest.raises(ServiceError, match="need metadata version 13"):
-        alter(image, 1, destinations=[mail])
     image, _ = alter(upgraded(image), 1, destinations=[template, mail])
     restored = decode_image(encode_image(image))
     assert restored.catalog.snapshot() == ChangeCatalog(revision=1, destinations=[template, mail])
@@ -90,12 +84,9 @@ def test_newer_destinations_are_stored_from_version_13_and_backed_up_without_sec
     assert b"s3cret" not in backup
 
 
-def test_dashboards_are_stored_and_backed_up_from_metadata_version_14():
+def test_dashboards_are_stored_and_backed_up():
     dashboards = [{"name": "Shop", "panels": [{"title": "Errors", "topics": ["@logs"]}]}]
     image = images.image_with(1)
-    image = images.after(image, images.raise_version(image, 13))
-    with pytest.raises(ServiceError, match="dashboards need metadata version 14"):
-        alter(image, 1, dashboards=dashboards)
     image, _ = alter(upgraded(image), 1, dashboards=dashboards)
     for stored in (encode_image(image), export_metadata(image)):
         snapshot = decode_image(stored).catalog.snapshot()
@@ -104,13 +95,10 @@ def test_dashboards_are_stored_and_backed_up_from_metadata_version_14():
     assert not image.catalog.dashboards
 
 
-def test_policies_are_stored_from_metadata_version_12():
+def test_policies_are_stored():
     policy = {"name": "secrets", "topics": ["@logs"], "mask": {"detectors": ["email"]}}
     policies = [{"policy": policy, "hash_key": b"key"}]
     image = images.image_with(1)
-    image = images.after(image, images.raise_version(image, 11))
-    with pytest.raises(ServiceError, match="policies need metadata version 12"):
-        alter(image, 1, policies=policies)
     image, _ = alter(upgraded(image), 1, policies=policies)
     restored = decode_image(encode_image(image))
     assert restored.catalog.policies["secrets"].hash_key == b"key"

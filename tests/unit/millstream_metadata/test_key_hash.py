@@ -70,7 +70,7 @@ def test_only_an_explicit_value_changes_the_hash(own, other):
     for change in (
         {"set": {"retention.ms": "1000"}},
         {"unset": [SETTING]},
-        {"unset": ["millstream.key.partitioner", "retention.ms"]},
+        {"unset": ["retention.ms"]},
     ):
         image = after(image, other, alter_configs={"topic": "new", **change})
         assert described(image, "new") == own

@@ -1,7 +1,6 @@
 """The feature gate: when the metadata version rises, and what waits for it."""
 
 import pytest
-from google.protobuf.message import DecodeError
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -11,6 +10,7 @@ from millstream_metadata.decisions.version import (
     VersionLimit,
     check_proposable,
     decide_raise,
+    decide_start,
     own_report,
     version_limits,
 )
@@ -19,6 +19,7 @@ from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.metadata_version import (
     COMMAND_VERSIONS,
     LATEST_VERSION,
+    OLDEST_VERSION,
     NewerMetadataError,
 )
 from millstream_protocol.errors import Reason, ServiceError
@@ -26,12 +27,18 @@ from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 
-OLD, NEW, HELD = pb.MetadataVersionReport(), own_report(0), own_report(1)
+OLD = pb.MetadataVersionReport(supported=OLDEST_VERSION)
+NEW, HELD = own_report(0), own_report(OLDEST_VERSION)
 TAKE_PRODUCER_ID = images.command(take_producer_id=pb.TakeProducerId())
 
 
 def raised(image: Image) -> Image:
     return images.after(image, images.raise_version(image))
+
+
+def at_oldest(*node_ids: int) -> Image:
+    image = images.image_with(*node_ids)
+    return images.after(image, images.raise_version(image, OLDEST_VERSION))
 
 
 def registration(image: Image, report: pb.MetadataVersionReport) -> Commands:
@@ -69,7 +76,7 @@ def test_the_version_rises_exactly_when_every_member_allows_it(
     voters: dict[int, pb.MetadataVersionReport],
     sessions: dict[int, pb.MetadataVersionReport],
 ) -> None:
-    image = images.image_with(*node_ids)
+    image = at_oldest(*node_ids)
     blocking = {one for one in voter_ids if voters.get(one, OLD) in (OLD, HELD)}
     blocking |= {one for one in node_ids if sessions.get(one, OLD) in (OLD, HELD)}
     limits = version_limits(image, voter_ids, voters, sessions)
@@ -85,16 +92,16 @@ def test_the_version_rises_exactly_when_every_member_allows_it(
 
 
 def test_a_rejected_command_names_each_node_that_holds_the_version_back() -> None:
-    image = images.image_with(1, 2, 3)
+    image = at_oldest(1, 2, 3)
     image = images.after(image, images.fence(image, 3))
     limits = version_limits(image, [8, 9], {8: NEW, 9: HELD}, {1: NEW, 2: OLD})
     with pytest.raises(ServiceError) as caught:
-        check_proposable(image, [images.raise_version(image, 2)], limits)
+        check_proposable(image, [images.raise_version(image, 18)], limits)
     assert caught.value.reason == Reason.UNSUPPORTED
     assert caught.value.message == (
-        "raise_metadata_version needs metadata version 2, but the cluster is at version 1: "
-        "node 2 runs a release that supports only version 1; "
-        "node 3 is not connected to the controller; node 9 has metadata.version.max=1"
+        "raise_metadata_version needs metadata version 18, but the cluster is at version 17: "
+        "node 2 runs a release that supports only version 17; "
+        "node 3 is not connected to the controller; node 9 has metadata.version.max=17"
     )
 
 
@@ -132,23 +139,33 @@ def test_a_registration_is_rejected_if_the_version_rose_after_the_decision() -> 
 
 def test_only_nodes_that_support_the_clusters_version_can_register() -> None:
     image = raised(images.image_with(1))
-    with pytest.raises(ServiceError, match="supports only version 1: upgrade the node"):
+    with pytest.raises(ServiceError, match="supports only version 17: upgrade the node"):
         registration(image, OLD)
     for report in (NEW, HELD):
         assert images.after(image, *registration(image, report)).node(7) is not None
 
 
-def test_a_report_adds_nothing_to_the_log_at_version_1() -> None:
-    image = images.image_with(1)
-    assert registration(image, NEW) == registration(image, OLD)
+@pytest.mark.parametrize(
+    ("limits", "version"),
+    [
+        ([], LATEST_VERSION),
+        ([VersionLimit(9, 1, "disconnected")], LATEST_VERSION),
+        ([VersionLimit(9, OLDEST_VERSION, "setting")], OLDEST_VERSION),
+    ],
+)
+def test_a_new_cluster_begins_with_the_version_of_its_connected_voters(limits, version):
+    image = images.image_with()
+    started = images.after(image, *decide_start(image, limits))
+    assert (started.metadata_version, started.initial_metadata_version) == (version, version)
+    assert not decide_start(started, [])
 
 
-def test_release_0_2_0_can_parse_snapshots_only_at_version_1() -> None:
-    image = images.image_with(1)
-    assert pb.ImageSnapshot.FromString(encode_image(image)).metadata_version == 1
-    with pytest.raises(DecodeError):
-        pb.ImageSnapshot.FromString(encode_image(raised(image)))
-    assert decode_image(encode_image(raised(image))) == raised(image)
+@pytest.mark.parametrize("stored_version", [1, 9, 16])
+def test_an_old_cluster_starts_at_the_oldest_version_while_its_brokers_are_down(stored_version):
+    image = replace(images.image_with(1, 2), metadata_version=stored_version)
+    limits = version_limits(image, [9], {9: NEW}, {})
+    started = images.after(image, *decide_start(image, limits))
+    assert (started.metadata_version, started.initial_metadata_version) == (OLDEST_VERSION, 0)
 
 
 def test_newer_metadata_raises_instead_of_being_skipped() -> None:

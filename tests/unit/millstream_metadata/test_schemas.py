@@ -104,12 +104,6 @@ def test_other_changes_do_not_copy_the_registry():
     assert images.after(image, images.add_topic(1, (1,))).schemas is image.schemas
 
 
-def test_schemas_need_metadata_version_17():
-    with pytest.raises(ServiceError, match="schemas need metadata version 17") as raised:
-        changed(images.image_with(1), schemas=[INT])
-    assert raised.value.reason == Reason.UNSUPPORTED
-
-
 def test_no_backup_is_imported_into_a_cluster_with_schemas():
     assert upgraded().awaits_import
     assert not changed(upgraded(), schemas=[INT]).awaits_import
@@ -119,16 +113,3 @@ def test_no_id_is_allocated_before_a_backup_is_imported():
     request = ExecuteRequest(change_schemas=ChangeSchemas(revision=1, schemas=[INT], next_id=8))
     with pytest.raises(ServiceError, match="being restored"):
         execute(upgraded(), request, defaults=ClusterDefaults(restores=True))
-
-
-@pytest.mark.parametrize("setting", ["key.schema.required", "value.schema.required"])
-def test_a_topic_requires_schemas_only_once_every_leader_would_check_them(setting):
-    old = images.after(images.image_with(1), images.add_topic(1, (1,), name="a"))
-    for request in (
-        ExecuteRequest(create_topic={"name": "b", "configs": {setting: "TRUE"}}),
-        ExecuteRequest(alter_configs={"topic": "a", "set": {setting: "true"}}),
-    ):
-        with pytest.raises(ServiceError, match=f"{setting} need metadata version 17"):
-            execute(old, request)
-        image, _ = execute(images.after(old, images.raise_version(old)), request)
-        assert (image.topic("b") or image.topic("a")).configs[setting] == "true"

@@ -18,12 +18,10 @@ def old_image():
     return images.after(images.image_with(1), images.add_topic(1, (1,), name="a"))
 
 
-def test_a_topic_has_events_only_once_every_broker_would_read_them():
+def test_a_topic_has_events_if_its_setting_says_so():
     old = old_image()
     assert not reads_events(old.topic("a").configs)
     for request in requests_for(" events"):
-        with pytest.raises(ServiceError, match=r"search\.mode=events need metadata version 17"):
-            execute(old, request)
         image, _ = execute(images.after(old, images.raise_version(old)), request)
         assert reads_events((image.topic("b") or image.topic("a")).configs)
 

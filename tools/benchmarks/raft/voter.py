@@ -21,7 +21,7 @@ from prometheus_client import CollectorRegistry
 from millstream.transport import Channel
 from millstream_metadata.decisions.nodes import fence
 from millstream_metadata.decisions.version import own_report
-from millstream_metadata.metadata_version import LATEST_VERSION, SCHEMAS_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_raft.consensus import StateMachine
@@ -277,7 +277,7 @@ class Voter:
     async def await_version(self) -> dict[str, Any]:
         """Wait until the metadata version allows schemas. A registered broker would prevent it."""
         controller = self.app.controller
-        await until(lambda: controller.image.metadata_version >= SCHEMAS_VERSION, pause_s=0.02)
+        await until(lambda: controller.image.metadata_version == LATEST_VERSION, pause_s=0.02)
         return {}
 
     async def add_schemas(self, count: int, size_bytes: int) -> dict[str, Any]:

@@ -155,9 +155,9 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
 
 
 def _perhaps_with_events(plan: Plan) -> Plan:
-    """Half of the sealed schedules have records with a schema. Those that hold the metadata version
-    back have no registry, and the checks of policies and queues read only plain values."""
-    is_suitable = plan.sealing and plan.hands_over and not (plan.has_policies or plan.queue)
+    """Half of the sealed schedules have records with a schema. The checks of policies and queues
+    read only plain values."""
+    is_suitable = plan.sealing and not (plan.has_policies or plan.queue)
     is_chosen = plan.seed >= _FIRST_EVENTS_SEED and Random(f"{plan.seed}/mix").random() < 0.5
     return with_events(plan) if is_suitable and is_chosen else plan
 

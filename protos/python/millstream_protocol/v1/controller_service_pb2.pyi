@@ -1572,33 +1572,34 @@ class DescribeQuorumResponse(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     ADVERTISED_ADDRESS_FIELD_NUMBER: _builtins.int
     IS_BLANK_FIELD_NUMBER: _builtins.int
+    RAISES_VERSION_AT_START_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the responding node's folder belongs to."""
     last_index: _builtins.int
     """Index of the last entry in the responding node's log."""
     node_id: _builtins.int
-    """Id of the responding node. Zero in releases up to 0.2.0."""
+    """Id of the responding node."""
     advertised_address: _builtins.str
     """The host:port that the responding node advertises. Empty: unknown."""
     is_blank: _builtins.bool
     """True if the responding node belongs to no history of the log yet."""
+    raises_version_at_start: _builtins.bool
+    """True from release 0.8.0 on, whose controller raises a metadata version below 17 before it becomes active."""
     @_builtins.property
     def quorum(self) -> _metadata_service_pb2.DescribeQuorumResponse:
         """As this node sees it."""
 
     @_builtins.property
     def unheard_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The other voters from which the responding node has never received a message since its folder was formatted. Empty for versions
-        that do not track this.
-        """
+        """The other voters from which the responding node has never received a message since its folder was formatted."""
 
     @_builtins.property
     def membership(self) -> _raft_pb2.RaftMembership:
-        """The newest membership in the responding node's log, which may not be committed yet. Unset in releases up to 0.2.0."""
+        """The newest membership in the responding node's log, which may not be committed yet."""
 
     @_builtins.property
     def initial_voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The voters with which the responding node's quorum was formed. Empty in releases up to 0.2.0."""
+        """The voters with which the responding node's quorum was formed."""
 
     def __init__(
         self,
@@ -1612,10 +1613,11 @@ class DescribeQuorumResponse(_message.Message):
         node_id: _builtins.int = ...,
         advertised_address: _builtins.str = ...,
         is_blank: _builtins.bool = ...,
+        raises_version_at_start: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["membership", b"membership", "quorum", b"quorum"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertised_address", b"advertised_address", "cluster_id", b"cluster_id", "initial_voter_ids", b"initial_voter_ids", "is_blank", b"is_blank", "last_index", b"last_index", "membership", b"membership", "node_id", b"node_id", "quorum", b"quorum", "unheard_node_ids", b"unheard_node_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertised_address", b"advertised_address", "cluster_id", b"cluster_id", "initial_voter_ids", b"initial_voter_ids", "is_blank", b"is_blank", "last_index", b"last_index", "membership", b"membership", "node_id", b"node_id", "quorum", b"quorum", "raises_version_at_start", b"raises_version_at_start", "unheard_node_ids", b"unheard_node_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -158,11 +158,8 @@ class ControllerClient:
         self, request: pb.AlterQuorumRequest, timeout_ms: int, caller: Caller
     ) -> pb.AlterQuorumResponse:
         """Change the members of the quorum, which is safe to retry. Raises ServiceError."""
-        too_old = "the controller runs a release that cannot change the quorum: upgrade it first"
         return await self._retrying(
-            lambda stub, seconds: forward(
-                stub.AlterQuorum, request, caller, seconds, if_unimplemented=too_old
-            ),
+            lambda stub, seconds: forward(stub.AlterQuorum, request, caller, seconds),
             timeout_ms,
             None,
             try_timeout_ms=_ALTER_QUORUM_TRY_MS,
@@ -185,8 +182,7 @@ class ControllerClient:
                 continue
             quorum = answer.quorum
             leader = next((node for node in quorum.nodes if node.node_id == quorum.leader_id), None)
-            # Releases up to 0.2.0 do not send their node id.
-            if leader and (leader.node_id == answer.node_id or leader.address == address):
+            if leader and leader.node_id == answer.node_id:
                 return answer
             # A voter remembers its leader until the next election, which needs a majority.
             if leader is not None and not leader.connected:

@@ -8,6 +8,7 @@ from millstream_metadata.commands.apply import apply_entry
 from millstream_metadata.delta import Delta, delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image
 from millstream_metadata.image_codec import decode_image
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb_command
@@ -22,13 +23,15 @@ class ImageGapError(Exception):
 
 class FollowedImage:
     """Holds the image, which never returns to an older version, even after a switch to another
-    metadata node (invariant 3, node sessions)."""
+    metadata node (invariant 3, node sessions). It stays empty until the cluster has the metadata
+    version ``OLDEST_VERSION``, so no other part of a node has to handle a lower one."""
 
     def __init__(self, waiters_max: int) -> None:
         self._waiters_max = waiters_max
         self._waiters: dict[asyncio.Future[None], int] = {}
         self._subscribers: list[Subscriber] = []
         self._stopped = False
+        self._received = EMPTY_IMAGE
         self.image: Image = EMPTY_IMAGE
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
@@ -70,8 +73,8 @@ class FollowedImage:
         """Replace the image by a serialised one unless that is older. Raises CorruptImageError or
         NewerMetadataError."""
         image = decode_image(data)
-        if image.version > self.image.version:
-            self._step(delta_between(self.image, image))
+        if image.version > self._received.version:
+            self._step(delta_between(self._received, image))
 
     def take_entries(self, response: pb.WatchImageResponse) -> None:
         """Apply the entries that end at ``response.version``, except those already applied. Raises
@@ -82,13 +85,13 @@ class FollowedImage:
         version = response.version - sum(steps)
         for entry, step in zip(response.entries, steps, strict=True):
             version += step
-            if version <= self.image.version:
+            if version <= self._received.version:
                 continue  # already received from the previous metadata node
-            if version - step != self.image.version:
+            if version - step != self._received.version:
                 raise ImageGapError(
-                    f"the entry for version {version} does not follow version {self.image.version}"
+                    f"version {version} does not follow version {self._received.version}"
                 )
-            delta = apply_entry(self.image, entry).delta
+            delta = apply_entry(self._received, entry).delta
             if delta.image.version != version:
                 raise ImageGapError(
                     f"an entry resulted in version {delta.image.version} instead of {version}"
@@ -105,6 +108,11 @@ class FollowedImage:
                 )
 
     def _step(self, delta: Delta) -> None:
+        self._received = delta.image
+        if delta.image.metadata_version < OLDEST_VERSION:
+            return
+        if delta.previous is not self.image:
+            delta = delta_between(self.image, delta.image)
         self.image = delta.image
         for subscriber in tuple(self._subscribers):
             self._notify(subscriber, delta)

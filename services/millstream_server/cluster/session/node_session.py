@@ -99,10 +99,9 @@ class NodeSessionClient:
         self._send_now.set()
 
     def _image_changed(self, delta: Delta) -> None:
-        """Report the retention and the clocks as soon as the cluster can store them."""
+        """Send a heartbeat as soon as the cluster has a time, to get a reading of it."""
         self._inform_clock()
-        is_raised = delta.image.metadata_version > delta.previous.metadata_version
-        if is_raised or delta.image.clock.has_time != delta.previous.clock.has_time:
+        if delta.image.clock.has_time != delta.previous.clock.has_time:
             self._send_now.set()
 
     def _inform_clock(self) -> None:

@@ -6,8 +6,7 @@ never sent to them, so it may have none. ``listener_checks`` rejects unsafe comb
 
 Only the first listener accepts requests to add or move a voter, because the controller connects to
 the given address as a node. In the metadata, the first listener has the empty name, and uses the
-fields that earlier releases know. Below metadata version 4, the controller keeps the other
-listeners in the node's session, and stores them once the version is raised.
+registration's own host and port.
 """
 
 from collections.abc import Callable, Collection, Mapping

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from millstream.shared.units import is_number, unit_of
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX
 from millstream_server.alerts.evaluator.config import AlertConfig
@@ -784,7 +785,7 @@ class NodeConfig(BaseModel):
         0,
         "The controller does not raise the cluster's metadata version above this value, which "
         "keeps a rollback possible. The lowest value of all nodes applies. It cannot lower the "
-        "version. 0: no limit.",
+        f"version, and must be at least {OLDEST_VERSION}. 0: no limit.",
         ge=0,
         le=2**31 - 1,
     )
@@ -952,6 +953,16 @@ class NodeConfig(BaseModel):
     @classmethod
     def _check_entries(cls, value: str) -> str:
         parse_entries(value)
+        return value
+
+    @field_validator("metadata_version_max")
+    @classmethod
+    def _check_version_max(cls, value: int) -> int:
+        if 0 < value < OLDEST_VERSION:
+            raise ValueError(
+                f"must be at least {OLDEST_VERSION}, because a rollback is possible only to 0.7.0; "
+                "raise or remove it"
+            )
         return value
 
     @field_validator("admin_listener")

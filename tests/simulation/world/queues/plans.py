@@ -41,7 +41,7 @@ def draw_queue_plan(seed: int, *, faults: bool = True) -> Plan:
         pause_s=random.choice((0.1, 0.3)),
         delayed_burst=random.choice((0, 300, 550)),
         drift_ppm=tuple(random.randint(-200, 200) if faults else 0 for _ in range(2)),
-        is_protected=base.hands_over and Random(f"{seed}/queue-retention").random() < 0.5,
+        is_protected=Random(f"{seed}/queue-retention").random() < 0.5,
     )
     # Jobs must stay until the queue has finished them.
     kept = [fault for fault in base.faults if fault.kind != "delete_records"]

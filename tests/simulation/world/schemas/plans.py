@@ -11,7 +11,7 @@ from tests.simulation.world.scenes import SLOW, scene_plan
 def with_schemas(plan: Plan) -> Plan:
     """The same schedule with registrations from its start to its end."""
     registrations = Fault(0.0, "register_schemas", lasts_s=plan.lasts_s)
-    return replace(plan, faults=(registrations, *plan.faults), hands_over=True)
+    return replace(plan, faults=(registrations, *plan.faults))
 
 
 def with_events(plan: Plan) -> Plan:
@@ -19,7 +19,7 @@ def with_events(plan: Plan) -> Plan:
     first of its records have been sealed."""
     delay_s = Random(f"{plan.seed}/events").uniform(1.5, plan.lasts_s / 2 + 1.5)
     imports = Fault(0.0, "import_schemas", lasts_s=delay_s)
-    return replace(plan, faults=(imports, *plan.faults), hands_over=True)
+    return replace(plan, faults=(imports, *plan.faults))
 
 
 def _schemas_during_failovers(random: Random) -> Plan:

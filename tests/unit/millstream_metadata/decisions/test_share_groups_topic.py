@@ -6,6 +6,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 from tests.unit.millstream_metadata.decisions.test_transactions_topic import (
     PAGE_CACHE,
@@ -28,18 +29,15 @@ def test_the_topic_is_created_once_compacted_and_synced_and_shares_the_leases_of
     assert execute(image, ENSURE)[0] is image
 
 
-def test_the_topic_waits_for_the_metadata_version():
-    with pytest.raises(ServiceError, match="UNSUPPORTED: queues need metadata version 15"):
-        execute(with_groups(), ENSURE)
-
-
 def test_the_name_is_reserved_after_the_upgrade():
     with pytest.raises(ServiceError, match="INTERNAL_TOPIC"):
         execute(upgraded(with_groups()), CREATE)
 
 
 def test_an_older_topic_with_the_name_stays_an_ordinary_topic():
-    image = upgraded(execute(with_groups(), CREATE, topic_id=b"u" * 16)[0])
+    image = upgraded(
+        images.after(with_groups(), images.add_topic(9, (1,), name="__share_group_state"))
+    )
     with pytest.raises(ServiceError, match="queues need the name __share_group_state"):
         execute(image, ENSURE)
     assert image.queue_shards == ()

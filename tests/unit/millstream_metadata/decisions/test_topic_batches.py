@@ -104,10 +104,3 @@ def test_a_retry_gets_the_same_results(image):
 def test_other_kinds_of_write_fail_alone(image):
     writes = (pb.ExecuteRequest(), batch(create("a")), create("a"))
     assert reasons(execute(image, batch(*writes))[1]) == ["UNSUPPORTED", "UNSUPPORTED", ""]
-
-
-def test_batches_need_their_metadata_version():
-    image = images.image_with(1)
-    image = images.after(image, images.raise_version(image, 16))
-    with pytest.raises(ServiceError, match="UNSUPPORTED"):
-        execute(image, batch(create("a")))

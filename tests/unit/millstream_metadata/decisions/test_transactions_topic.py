@@ -46,20 +46,17 @@ def test_both_internal_topics_are_synced_once_transactions_are_used():
     assert modes(image, OFFSETS_TOPIC) == modes(image, TRANSACTIONS_TOPIC) == {"fsync"}
 
 
-def test_the_topic_waits_for_the_metadata_version():
-    with pytest.raises(ServiceError, match="UNSUPPORTED: transactions need metadata version 5"):
-        execute(with_groups(), ENSURE)
-
-
 def test_the_name_is_reserved_after_the_upgrade():
     with pytest.raises(ServiceError, match="INTERNAL_TOPIC"):
         execute(upgraded(with_groups()), CREATE)
 
 
 def test_an_older_topic_with_the_name_stays_an_ordinary_topic():
-    image = upgraded(execute(with_groups(), CREATE, topic_id=b"u" * 16)[0])
+    image = upgraded(
+        images.after(with_groups(), images.add_topic(9, (1,), name="__transaction_state"))
+    )
     with pytest.raises(ServiceError, match="which an ordinary topic has"):
         execute(image, ENSURE)
     assert image.transaction_shards == ()
-    delete = pb.ExecuteRequest(delete_topic=public.DeleteTopicRequest(topic_id=b"u" * 16))
+    delete = pb.ExecuteRequest(delete_topic=public.DeleteTopicRequest(topic_id=images.topic_id(9)))
     assert execute(execute(image, delete)[0], ENSURE)[0].transaction_shards

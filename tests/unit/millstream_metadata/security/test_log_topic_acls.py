@@ -7,7 +7,6 @@ import pytest
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import security_records as records
 from millstream_metadata.decisions.nodes import decide_log_topics
-from millstream_metadata.decisions.version import VersionLimit, check_proposable
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.metadata_version import LOG_TOPICS_VERSION
 from millstream_metadata.security import acls
@@ -147,21 +146,9 @@ def test_a_denial_covers_the_log_topics_of_other_nodes():
     assert [name for name in names if may_read(index, name)] == ["orders"]
 
 
-def test_a_nodes_log_topics_are_stored_once_and_only_from_their_metadata_version():
-    old = image_at(LOG_TOPICS_VERSION - 1)
-    assert decide_log_topics(old, registration(old, 2, "audit")) == ()
+def test_a_nodes_log_topics_are_stored_once():
     stored = image_with_log_topics()
     assert decide_log_topics(stored, registration(stored, 2, "audit")) == ()
-
-
-def test_a_rule_for_logs_is_not_proposed_while_an_older_node_would_ignore_it():
-    old, limits = image_at(LOG_TOPICS_VERSION - 1), [VersionLimit(2, 9, "software")]
-    with pytest.raises(ServiceError, match=r"@logs needs metadata version 10.*node 2 runs"):
-        check_proposable(old, [acl_command("-@logs")], limits)
-    check_proposable(old, [acl_command("-logs")], limits)
-    check_proposable(image_at(LOG_TOPICS_VERSION), [acl_command("-@logs")], [])
-    # The Raft log of version 0.4.0 can have such a rule.
-    assert images.after(old, acl_command("-@logs")).security.acls == {rule("-@logs")}
 
 
 def test_a_stored_snapshot_keeps_the_log_topics_and_their_rules():

@@ -66,18 +66,16 @@ def test_the_topic_wins_over_the_cluster_and_the_cluster_over_the_table() -> Non
         ),
     ],
 )
-def test_values_that_0_2_0_cannot_parse_are_stored_beside_substitutes(given, for_release):
-    stored = topic_config.created(given)
-    known = {name: stored[name] for name in stored if name in topic_config.TOPIC_CONFIG_KEYS}
-    assert known == for_release
+def test_a_substitute_of_an_earlier_release_yields_its_exact_value(given, for_release):
+    stored = for_release | {f"millstream.exact.{name}": value for name, value in given.items()}
     assert as_set(stored) == given
+    assert topic_config.altered(stored, {}, (), {}) == topic_config.created(given) == given
     assert topic_config.altered(stored, {}, given, {}) == {}
 
 
-def test_a_change_by_a_controller_of_0_2_0_replaces_the_exact_value():
-    stored = topic_config.created({"segment.ms": "100"})
+def test_a_change_by_a_controller_of_0_2_0_has_replaced_the_exact_value():
+    stored = {"millstream.exact.segment.ms": "100"}
     assert as_set({**stored, "segment.ms": "5000"}) == {"segment.ms": "5000"}
-    del stored["segment.ms"]
     assert as_set(stored) == {}
 
 
@@ -90,7 +88,7 @@ def test_the_original_timestamp_type_survives_every_change_and_cannot_be_set():
     stored = topic_config.created({"message.timestamp.type": "LogAppendTime"})
     assert not topic_config.settings(stored, {}).was_retyped
     stored = topic_config.altered(stored, {}, ["message.timestamp.type"], {})
-    stored = topic_config.altered(stored, {"retention.ms": "1"}, list(stored), {})
+    stored = topic_config.altered(stored, {"retention.ms": "1"}, list(as_set(stored)), {})
     values = topic_config.settings(stored, {})
     assert (values.log_append_time, values.original_log_append_time) == (False, True)
     assert as_set(stored) == {"retention.ms": "1"}

@@ -51,7 +51,6 @@ def test_a_node_that_was_formatted_for_this_quorum_is_accepted(advertised):
 @pytest.mark.parametrize(
     ("difference", "message"),
     [
-        ({"node_id": 0}, "older release"),
         ({"node_id": 3}, "is node 3 of cluster c"),
         ({"cluster_id": "other"}, "of cluster other"),
         ({"initial_voter_ids": [2]}, "format --join"),

@@ -6,11 +6,9 @@ from millstream_metadata.decisions.nodes import decide_listeners
 from millstream_metadata.decisions.version import own_report
 from millstream_metadata.image import NamedListener
 from millstream_metadata.image_codec import decode_image, encode_image, listener_records
-from millstream_metadata.metadata_version import LISTENERS_VERSION
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import ControllerBench
-from tests.waiting import until
 
 LISTENERS = (NamedListener("EXTERNAL", "a", 1, "b", 2), NamedListener("KAFKA", "", 0, "c", 3))
 FIELDS = {"listeners": listener_records(LISTENERS), "metadata_versions": own_report(0)}
@@ -18,28 +16,15 @@ FIELDS = {"listeners": listener_records(LISTENERS), "metadata_versions": own_rep
 
 @pytest.fixture
 async def bench():
-    """A single voter at metadata version 1, which broker 3 holds back until it registers again."""
-    made = ControllerBench(voters=((1, "127.0.0.1:1"),), metadata_version_check_interval_ms=1)
-    image = images.image_with(3)
-    made.consensus.restore(encode_image(images.after(image, images.fence(image, 3))))
+    made = ControllerBench(voters=((1, "127.0.0.1:1"),))
     await made.app.start()
     await made.active()
     yield made
     await made.app.stop()
 
 
-async def raise_version(bench):
-    await bench.register(3, metadata_versions=own_report(0))
-    await until(lambda: bench.controller.image.metadata_version >= LISTENERS_VERSION)
-
-
-async def test_listeners_appear_with_the_first_heartbeat_after_the_version_is_raised(bench):
+async def test_listeners_appear_with_the_first_heartbeat(bench):
     stream, registered = await bench.register(2, **FIELDS)
-    await bench.beat(stream, registered.version)
-    assert not bench.fenced(2)
-    assert b"EXTERNAL" not in encode_image(bench.controller.image)
-
-    await raise_version(bench)
     await bench.beat(stream, registered.version)
     image = bench.controller.image
     assert (image.nodes[2].listeners, image.nodes[2].epoch) == (LISTENERS, registered.node_epoch)
@@ -50,11 +35,10 @@ async def test_listeners_appear_with_the_first_heartbeat_after_the_version_is_ra
 
 
 async def test_each_registration_replaces_the_listeners_of_the_previous_process(bench):
-    await raise_version(bench)
     stream, _ = await bench.register(2, **FIELDS)
     assert bench.controller.image.nodes[2].listeners == LISTENERS
     bench.liveness.closed(stream, by_node=True)
-    await bench.register(2, incarnation_id=b"n" * 16, metadata_versions=own_report(0))
+    await bench.register(2, incarnation_id=b"n" * 16)
     assert bench.controller.image.nodes[2].listeners == ()
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.metadata_version import LATEST_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION, OLDEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import raft_pb2 as wire
@@ -83,6 +83,10 @@ async def test_a_node_with_a_quorum_of_its_own_is_neither_added_nor_heard(quorum
     consensus = quorum.apps[1].consensus
     assert consensus.membership.index == 0
     hello = wire.RaftHello(from_node_id=2, initial_voter_ids=[2], address=address)
+    hello.metadata_versions.supported = OLDEST_VERSION - 1
+    with pytest.raises(ServiceError, match="metadata version 17: upgrade the node"):
+        consensus.check_caller(hello)
+    hello.metadata_versions.supported = OLDEST_VERSION
     with pytest.raises(ServiceError, match="formed with the voters"):
         consensus.check_caller(hello)
 
@@ -103,14 +107,6 @@ async def test_a_refused_request_changes_nothing(quorum, alter, arguments, reaso
     assert quorum.apps[1].consensus.membership.index == 0
 
 
-async def test_the_quorum_cannot_change_below_its_metadata_version(quorum, alter):
-    await quorum.start(1, metadata_version_max=3)
-    await until(lambda: quorum.apps[1].controller.image.metadata_version == 3)
-    with pytest.raises(ServiceError, match=r"node 1 has metadata\.version\.max=3") as refused:
-        await alter(REMOVE, 1)
-    assert refused.value.reason == Reason.UNSUPPORTED
-
-
 async def test_an_initial_voter_does_not_start_without_the_addresses_of_the_others(tmp_path):
     three = Quorum(tmp_path, 3)
     three.voters = three.voters[:2]
@@ -127,6 +123,7 @@ async def test_an_initial_voter_that_was_formatted_again_after_a_change_stops(tm
     consensus._fail_stop = stop_node
     initial = range(1, size + 1)
     hello = wire.RaftHello(from_node_id=4, initial_voter_ids=initial, address="127.0.0.1:1")
+    hello.metadata_versions.supported = OLDEST_VERSION
     consensus.check_caller(hello)
     hello.membership_index = 30
     with pytest.raises(NodeStopped, match="--replace-lost-disk"):

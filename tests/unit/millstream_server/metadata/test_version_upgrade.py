@@ -8,7 +8,7 @@ import pytest
 from millstream_metadata.commands.apply import encode_entry
 from millstream_metadata.decisions.version import VersionLimit, own_report
 from millstream_metadata.image_codec import encode_image
-from millstream_metadata.metadata_version import LATEST_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION, OLDEST_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from tests.fakes import metadata_images as images
@@ -16,12 +16,12 @@ from tests.fakes.controller_bench import ControllerBench
 from tests.waiting import until
 
 NEW = own_report(0)
-OLD = MetadataVersionReport()
+OLD = MetadataVersionReport(supported=OLDEST_VERSION)
 
 
 @pytest.fixture
 async def bench() -> AsyncIterator[ControllerBench]:
-    """A single voter at metadata version 1, with brokers 2 and 3, which are down."""
+    """A single voter that has raised version 1 to 17, with brokers 2 and 3, which are down."""
     made = ControllerBench(voters=((1, "127.0.0.1:1"),), metadata_version_check_interval_ms=1)
     image = images.image_with(2, 3)
     image = images.after(image, images.fence(image, 2), images.fence(image, 3))
@@ -36,20 +36,20 @@ async def assert_held_back_by(bench: ControllerBench, limit: VersionLimit) -> No
     assert bench.controller.version_limits() == [limit]
     with pytest.raises(ServiceError, match=str(limit)):
         await bench.controller.commit([images.raise_version(bench.controller.image)])
-    assert bench.registry.get_sample_value("millstream_metadata_version") == 1
+    assert bench.registry.get_sample_value("millstream_metadata_version") == limit.version
     labels = {"node_id": str(limit.node_id), "cause": limit.cause}
-    assert bench.registry.get_sample_value("millstream_metadata_version_limit", labels) == 1
+    assert bench.registry.get_sample_value("millstream_metadata_version_limit", labels) == 17
 
 
 async def test_a_node_that_is_rolled_back_holds_the_version_back(bench: ControllerBench) -> None:
     stream, _ = await bench.register(2, metadata_versions=NEW)
     bench.liveness.closed(stream, by_node=True)
     await bench.register(3, metadata_versions=NEW)
-    await assert_held_back_by(bench, VersionLimit(2, 1, "disconnected"))
+    await assert_held_back_by(bench, VersionLimit(2, OLDEST_VERSION, "disconnected"))
     await bench.register(2, incarnation_id=b"o" * 16, metadata_versions=OLD)
-    await assert_held_back_by(bench, VersionLimit(2, 1, "software"))
-    await bench.register(2, incarnation_id=b"h" * 16, metadata_versions=own_report(1))
-    await assert_held_back_by(bench, VersionLimit(2, 1, "setting"))
+    await assert_held_back_by(bench, VersionLimit(2, OLDEST_VERSION, "software"))
+    await bench.register(2, incarnation_id=b"h" * 16, metadata_versions=own_report(OLDEST_VERSION))
+    await assert_held_back_by(bench, VersionLimit(2, OLDEST_VERSION, "setting"))
     await bench.register(2, incarnation_id=b"n" * 16, metadata_versions=NEW)
     await until(lambda: bench.controller.image.metadata_version == LATEST_VERSION)
     assert bench.controller.version_limits() == []
@@ -61,7 +61,7 @@ async def test_reports_do_not_survive_a_controller_failover(bench: ControllerBen
     bench.consensus.lead()
     await bench.active()
     await bench.register(3, metadata_versions=NEW)
-    await assert_held_back_by(bench, VersionLimit(2, 1, "disconnected"))
+    await assert_held_back_by(bench, VersionLimit(2, OLDEST_VERSION, "disconnected"))
     await bench.register(2, metadata_versions=NEW)
     await until(lambda: bench.controller.image.metadata_version == LATEST_VERSION)
 

@@ -19,7 +19,7 @@ class History:
     """Images and the entries between them."""
 
     def __init__(self) -> None:
-        self.images: list[Image] = [images.image_with(1, 2)]
+        self.images: list[Image] = [images.running_image(1, 2)]
         self.entries: list[bytes] = []
 
     def add(self, *commands: command_pb.MetadataCommand) -> Image:
@@ -52,6 +52,21 @@ def test_entries_known_from_another_node_are_skipped(history: History) -> None:
     assert followed.image == history.images[2]
     followed.take_entries(history.response(0, 5))
     assert followed.image == history.images[5]
+
+
+def test_no_image_below_the_oldest_metadata_version_is_shown() -> None:
+    history = History()
+    history.images = [images.image_with(1)]
+    history.add(images.add_topic(1, (1,)))
+    raised = history.add(images.raise_version(history.images[-1]))
+    followed = FollowedImage(10)
+    deltas = []
+    followed.subscribe(deltas.append)
+    followed.take_snapshot(encode_image(history.images[0]))
+    followed.take_entries(history.response(0, 1))
+    assert (followed.image, deltas) == (EMPTY_IMAGE, [])
+    followed.take_entries(history.response(1, 2))
+    assert [(delta.previous, delta.image) for delta in deltas] == [(EMPTY_IMAGE, raised)]
 
 
 def test_a_gap_is_noticed(history: History) -> None:

@@ -33,7 +33,7 @@ LIMIT_MS = 1_000
 
 
 def history(length: int) -> list[Image]:
-    made = [images.image_with(1)]
+    made = [images.running_image(1)]
     for _ in range(length):
         step = images.command(take_producer_id=command_pb.TakeProducerId())
         made.append(images.after(made[-1], step))
