@@ -1,4 +1,7 @@
-"""Wraps sentences at the width of a terminal, which would otherwise break them within words."""
+"""Wraps sentences at the width of a terminal, which would otherwise break them within words.
+
+Unlike `textwrap` and rich, it never breaks a command or a quoted value, which users copy.
+"""
 
 import os
 import re

@@ -135,7 +135,7 @@ class LineLayout:
         columns = [*marker, Fragment(f"{clock} ", DIM)]
         if self._level_width:
             style = level_style(entry.core.level or "") or level_style(standard_level(entry.record))
-            style = f"{BOLD};{style}" if style else BOLD
+            style = f"{BOLD} {style}" if style else BOLD
             is_match = entry.level in map(short_level, entry.record.matches)
             columns += _column(entry.level, self._level_width, style, is_match)
         name = entry.core.service or entry.record.topic
@@ -170,7 +170,7 @@ def _pieces(message: Row, free_width: int) -> Iterable[Row]:
 def _column(text: str, width: int, style: str, is_match: bool) -> Row:
     """A match in a column is only underlined, because it is usually the same in every row."""
     padding = " " * (width + 1 - width_of(text))
-    return [Fragment(text, f"{UNDERLINE};{style}" if is_match else style), Fragment(padding)]
+    return [Fragment(text, f"{UNDERLINE} {style}" if is_match else style), Fragment(padding)]
 
 
 class _Body:

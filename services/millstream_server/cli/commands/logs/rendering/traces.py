@@ -33,7 +33,7 @@ _WIDTH_MIN = 50
 _WIDTH_MAX = 140
 _SERVICE_WIDTH_MAX = 20
 _DURATION_WIDTH = len("59m59s") + 2
-_SLOWEST = f"{BOLD};{YELLOW}"
+_SLOWEST = f"{BOLD} {YELLOW}"
 
 
 def row_object(row: TraceRow, trace: Trace) -> dict[str, object]:
