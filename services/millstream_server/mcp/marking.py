@@ -59,7 +59,8 @@ def fitting_prefix(text: str, bytes_max: int) -> str:
 
 
 def shortened(text: str, bytes_max: int) -> str:
-    """Return the start of a long text, followed by the number of omitted characters."""
+    """Return the start of a long text, followed by the number of omitted characters. Unlike the
+    shared function of this name, it limits the size of the encoded text."""
     kept = fitting_prefix(text, bytes_max)
     return text if len(kept) == len(text) else f"{kept}{ELLIPSIS}{len(text) - len(kept)} chars]"
 

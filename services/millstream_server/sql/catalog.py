@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from difflib import get_close_matches
 
 from millstream import FieldSummary
+from millstream.shared.wording import similar
 from millstream_server.sql.columns import (
     CORE_COLUMNS,
     DERIVED_FIELDS,
@@ -91,11 +91,11 @@ class Catalog:
         known = {folded(column.name): column.name for column in self._columns.values()}
         known.update(zip(FIXED_COLUMNS, FIXED_COLUMNS, strict=True))
         wanted = folded(name)
-        similar = [other for other in known if other.startswith(f"{wanted}.")]
-        similar = similar or get_close_matches(wanted, known)
-        if not similar:
+        near = [other for other in known if other.startswith(f"{wanted}.")]
+        near = near or similar(wanted, known, _SUGGESTIONS_MAX)
+        if not near:
             return f"no matching line has the field {name}; `describe logs` lists the columns"
-        suggestions = " or ".join(known[other] for other in similar[:_SUGGESTIONS_MAX])
+        suggestions = " or ".join(known[other] for other in near[:_SUGGESTIONS_MAX])
         return f"no matching line has the field {name}; did you mean {suggestions}?"
 
     def _column_for(self, reference: Reference) -> str | None:

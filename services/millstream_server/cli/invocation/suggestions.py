@@ -2,8 +2,8 @@
 
 import re
 from collections.abc import Iterable, Iterator
-from difflib import get_close_matches
 
+from millstream.shared.wording import similar
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern, matching
 
 _SEPARATOR = re.compile(r"[._-]")
@@ -44,7 +44,7 @@ def _names(name: str, topics: list[str]) -> Iterator[str]:
     if sum(topic.startswith(f"{name}.") for topic in topics) > 1:
         yield f"{name}.*"
     yield from (topic for topic in topics if lowered in _SEPARATOR.split(topic.lower()))
-    for near in get_close_matches(lowered, by_lowered, cutoff=_NAME_SIMILARITY_MIN):
+    for near in similar(lowered, by_lowered, similarity=_NAME_SIMILARITY_MIN):
         yield by_lowered[near]
 
 
@@ -52,7 +52,7 @@ def _patterns(pattern: str, topics: list[str]) -> Iterator[str]:
     """Yield patterns that match a topic, and differ from this one in one run of literal text."""
     pieces = {piece for topic in topics for piece in _pieces(topic)}
     for literal in _LITERAL.finditer(pattern):
-        for near in get_close_matches(literal[0].lower(), pieces, n=10):
+        for near in similar(literal[0].lower(), pieces, 10):
             candidate = pattern[: literal.start()] + near + pattern[literal.end() :]
             if matching(candidate, topics):
                 yield candidate

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import shortened
 from millstream_server.cli.records.record_columns import RecordColumns
 
 if TYPE_CHECKING:
@@ -37,8 +38,7 @@ def table_cell(data: bytes | None, decoded: "DecodedData | None") -> str | None:
     shown = readable(data, decoded)
     if shown is None:
         return None
-    text = shown.decode(errors="backslashreplace")
-    return text if len(text) <= _CELL_CHARACTERS_MAX else text[: _CELL_CHARACTERS_MAX - 1] + "…"
+    return shortened(shown.decode(errors="backslashreplace"), _CELL_CHARACTERS_MAX)
 
 
 def identifying_key(hit: "SearchHit") -> bytes | None:

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from millstream.shared.units.formats import format_timestamp
-from millstream.shared.wording import counted, format_size
+from millstream.shared.wording import counted, format_size, similar
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.server_extra import require_server
@@ -47,13 +47,14 @@ def create(
         millstream backup file:///mnt/backup
         millstream backup s3://backups/logs
     """
-    if url.isalpha() and not Path(url).is_dir():
-        from difflib import get_close_matches
-
-        if close := get_close_matches(url, ("create", "status", "verify"), 1):
-            raise UsageError(
-                f"did you mean `millstream backup {close[0]}`? For a new folder, write ./{url}"
-            )
+    if (
+        url.isalpha()
+        and not Path(url).is_dir()
+        and (close := similar(url, ("create", "status", "verify")))
+    ):
+        raise UsageError(
+            f"did you mean `millstream backup {close[0]}`? For a new folder, write ./{url}"
+        )
     url = url and checked_url(url)
     from millstream_server.cli.commands.backups.client import back_up, known_defects
 

@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.clusters.replication_plan import obstacles, unavailable_brokers
 from millstream_server.cli.invocation.failures import CommandError
@@ -102,7 +103,9 @@ def decommission(
     with invocation.admin() as admin:
         if invocation.dry_run:
             count = _broker(gateway.describe_brokers(admin), node_id)["replicaCount"]
-            invocation.output.note(f"would move {count} replicas away from broker {node_id}")
+            invocation.output.note(
+                f"would move {counted(count, 'replica')} away from broker {node_id}"
+            )
             return
         if cancel:
             gateway.decommission_broker(admin, node_id, cancel=True)
@@ -110,7 +113,7 @@ def decommission(
             return
         invocation.confirm(f"Move all replicas away from broker {node_id}?")
         left = gateway.decommission_broker(admin, node_id, cancel=False)
-        invocation.output.note(f"moving {left} replicas away from broker {node_id}")
+        invocation.output.note(f"moving {counted(left, 'replica')} away from broker {node_id}")
         unavailable = unavailable_brokers(gateway.describe_brokers(admin), ())
         unavailable.pop(node_id, None)
         if unavailable:
@@ -127,7 +130,8 @@ def _wait_until_empty(invocation: Invocation, admin: Any, node_id: int) -> None:
     while left := _broker(gateway.describe_brokers(admin), node_id)["replicaCount"]:
         if time.monotonic() >= deadline:
             raise CommandError(
-                f"{left} replicas are still on broker {node_id}; the cluster continues to move them"
+                f"{counted(left, 'replica is', 'replicas are')} still on broker {node_id}; "
+                "the cluster continues to move them"
             )
         time.sleep(_WAIT_PERIOD_S)
     invocation.output.note(f"broker {node_id} has no replicas")

@@ -1,12 +1,12 @@
 """``millstream cluster replicate``: raise the replication factor of all topics."""
 
 import time
-from collections.abc import Collection
 from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.clusters.broker_probe import probe_brokers
 from millstream_server.cli.commands.clusters.partition import THROTTLE, parse_throttle
@@ -93,7 +93,9 @@ def replicate(
         plan = _plan(admin, brokers, factor)
         if plan.targets:
             verb = "would raise" if invocation.dry_run else "raising"
-            output.note(f"{verb} {_partitions(plan.targets)} to {plan.factor} replicas")
+            output.note(
+                f"{verb} {counted(len(plan.targets), 'partition')} to {plan.factor} replicas"
+            )
         if rate is not None:
             gateway.reassign(admin, {}, rate, validate_only=invocation.dry_run)
         if not invocation.dry_run:
@@ -122,7 +124,7 @@ def replicate(
         )
     if plan.blocked:
         raise CommandError(
-            f"{_partitions(plan.blocked)} cannot get {plan.factor} replicas, because "
+            f"{counted(len(plan.blocked), 'partition')} cannot get {plan.factor} replicas, because "
             f"{plan.obstacle}; restore or decommission the broker, and run the command again"
         )
     if obstacle := obstacles([brokers.unreachable_ids], brokers.unavailable):
@@ -179,8 +181,8 @@ def _carry_out(
                 unblocked_s = now_s
             elif now_s - unblocked_s >= invocation.timeout_s:
                 raise CommandError(
-                    f"{_partitions(left)} cannot finish replicating, because {obstacle}; restore "
-                    "the broker, and run the command again"
+                    f"{counted(len(left), 'partition')} cannot finish replicating, because "
+                    f"{obstacle}; restore the broker, and run the command again"
                 )
             if now_s - reported_s >= _REPORT_PERIOD_S and (obstacle or not progress.is_shown):
                 reported_s = now_s
@@ -226,11 +228,7 @@ def _check_complete(admin: Any, plan: ReplicationPlan) -> None:
     ]
     if short:
         raise CommandError(
-            f"{_partitions(short)}, such as {short[0]}, did not get {plan.factor} replicas, "
-            "because a reassignment was cancelled or a topic was created meanwhile; run the "
-            "command again"
+            f"{counted(len(short), 'partition')}, such as {short[0]}, did not get "
+            f"{plan.factor} replicas, because a reassignment was cancelled or a topic was created "
+            "meanwhile; run the command again"
         )
-
-
-def _partitions(counted: Collection[Any]) -> str:
-    return "1 partition" if len(counted) == 1 else f"{len(counted)} partitions"

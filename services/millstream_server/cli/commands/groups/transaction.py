@@ -8,6 +8,7 @@ import typer
 
 from millstream.shared.units import parse_duration_ms, reject_months
 from millstream.shared.units.formats import format_duration
+from millstream.shared.wording import counted, plural
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security.lifetimes import time_text
@@ -186,7 +187,7 @@ def _list_hanging(invocation: Invocation, topics: Sequence[str]) -> None:
         options = "".join(f" --topic {shlex.quote(topic)}" for topic in topics)
         invocation.output.note(
             f"`millstream transaction abort --hanging{options}` aborts "
-            f"{'it' if len(found) == 1 else 'them'}"
+            f"{plural(len(found), 'it', 'them')}"
         )
 
 
@@ -345,7 +346,7 @@ def _abort_hanging(
 
 
 def _count(found: Sequence["HangingTransaction"]) -> str:
-    return f"{len(found)} hanging transaction{'s' * (len(found) != 1)}"
+    return counted(len(found), "hanging transaction")
 
 
 def _row(found: "TransactionInfo") -> dict[str, Any]:

@@ -95,6 +95,7 @@ def _base64_unless(cell: str, data: bytes | None) -> str:
 
 
 def _time(time_ms: int) -> str:
+    """Unlike ``format_timestamp``, this ends in ``+00:00``, which scripts expect."""
     moment = local(time_ms, UTC)
     return moment.isoformat(timespec="milliseconds") if moment else str(time_ms)
 

@@ -3,14 +3,13 @@
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
-from difflib import get_close_matches
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from millstream.shared.units.formats import format_timestamp
-from millstream.shared.wording import counted
+from millstream.shared.wording import counted, did_you_mean, shortened
 from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.queues.arguments import QUEUE, SOURCE_TOPIC
 from millstream_server.cli.invocation.failures import CommandError
@@ -106,8 +105,7 @@ def _check_topic(queue: "QueueInfo", topic: str | None) -> None:
             f"from, such as {sources[0]}"
         )
     if topic is not None and topic not in queue.topics:
-        nearest = get_close_matches(topic, queue.topics, n=1, cutoff=0.4)
-        advice = f"; did you mean {nearest[0]}?" if nearest else ""
+        advice = did_you_mean(topic, queue.topics, similarity=0.4)
         raise CommandError(f"the queue {queue.group_id} does not read the topic {topic!r}{advice}")
 
 
@@ -133,10 +131,8 @@ def _document(letter: "DeadLetter") -> dict[str, Any]:
 
 
 def _row(letter: "DeadLetter", decoder: RecordDecoder) -> dict[str, Any]:
-    record, error = letter.record, letter.error
+    record, error = letter.record, shortened(letter.error, _ERROR_CHARACTERS_MAX)
     decoded_key, decoded_value = decoder.record(record.key, record.value, letter.headers)
-    if len(error) > _ERROR_CHARACTERS_MAX:
-        error = error[: _ERROR_CHARACTERS_MAX - 1] + "…"
     return {
         "time": format_timestamp(record.timestamp_ms)[:19] + "Z",
         "original": f"{letter.source_topic}:{letter.source_partition}@{letter.source_offset}",

@@ -12,6 +12,7 @@ import typer
 
 from millstream.shared.units.formats import format_timestamp
 from millstream.shared.units.times import parse_age_or_timestamp_ms
+from millstream.shared.wording import counted
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.gateway import COMMITTED, UNCOMMITTED
@@ -374,7 +375,7 @@ def _readable_bounds(
     ]
     if held:
         (topic, partition), others = held[0], len(held) - 1
-        more = f", and in {others} other partition{'s' * (others != 1)}" if others else ""
+        more = f", and in {counted(others, 'other partition')}" if others else ""
         invocation.output.note(
             f"an open transaction holds back the records from offset {stable[held[0]][1]} of "
             f"{topic}:{partition}{more}; see `millstream transaction list --topic {topic}`"

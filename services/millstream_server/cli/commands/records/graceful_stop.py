@@ -14,6 +14,7 @@ from time import monotonic, sleep
 from types import FrameType
 from typing import Any, Self
 
+from millstream.shared.wording import plural
 from millstream_server.cli.commands.records.input_source import InputSource
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -111,7 +112,7 @@ class GracefulStop:
         if self._is_finished or (self._invocation.output.quiet and not count):
             return
         if count:
-            activity = f"{count} {'line is' if count == 1 else 'lines are'} buffered; {activity}"
+            activity = f"{count} {plural(count, 'line is', 'lines are')} buffered; {activity}"
         self._warn(f"stopping: {activity}; a second Ctrl-C or SIGTERM discards the unsent lines")
 
     def _warn(self, text: str) -> None:

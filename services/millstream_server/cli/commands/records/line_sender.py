@@ -22,6 +22,7 @@ from millstream import (
     UnknownTopicError,
 )
 from millstream.shared.tooling.producers import buffer_bytes
+from millstream.shared.wording import plural
 from millstream_server.cli.commands.records.graceful_stop import GracefulStop
 from millstream_server.cli.commands.records.input_source import InputSource
 from millstream_server.cli.invocation.failures import (
@@ -305,7 +306,7 @@ class LineSender:
     def _report_new_failures(self) -> None:
         failures, self._unreported = self._unreported, _Failures()
         if failures.count:
-            subject = "1 record was" if failures.count == 1 else f"{failures.count} records were"
+            subject = f"{failures.count} {plural(failures.count, 'record was', 'records were')}"
             reason = failures.describe(self._invocation.bootstrap_servers)
             self._invocation.output.warn(f"millstream: {subject} not sent {reason}")
 
@@ -360,7 +361,7 @@ class LineSender:
             code = EXIT_FAILED if isinstance(failures.error, str) else exit_code_of(failures.error)
             raise CommandError(f"{failures.count} of {total} records were not sent {text}", code)
         verb = "would send" if self._invocation.dry_run else "sent"
-        noun = "record" if self._delivered == 1 else "records"
+        noun = plural(self._delivered, "record")
         output = self._invocation.output
         show = output.warn if unread and self._source.is_pipe else output.note
         show(f"{verb} {self._delivered} {noun} to {self._topic}{unread}")

@@ -17,6 +17,7 @@ from millstream_server.runtime.network import http_client
 _ACCEPT = "application/vnd.schemaregistry.v1+json, application/json"
 _RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 _TRANSIENT_STATUSES = (408, 429, 500, 502, 503, 504)
+# Not a Backoff: three retries must both begin soon and outlast a registry's restart.
 _RETRY_PAUSES_S = (0.2, 1.0, 4.0)
 _MESSAGE_CHARACTERS_MAX = 200
 _SETTINGS = ("compatibilityLevel", "compatibility", "normalize")

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import plural
 from millstream_server.cli.invocation.failures import CommandError, UsageError, exit_code_of
 from millstream_server.cli.invocation.suggestions import suggest_name
 
@@ -99,7 +100,7 @@ def version_in(subject: "SubjectInfo", text: str) -> "SchemaVersion":
 
 def numbered(versions: Sequence["SchemaVersion"]) -> str:
     """Return a phrase such as ``version 2`` or ``versions 1-3, 5``."""
-    noun = "version" if len(versions) == 1 else "versions"
+    noun = plural(len(versions), "version")
     return f"{noun} {ranges_of(version.version for version in versions)}"
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_metadata.security.aliases import Aliases, folded
 from millstream_metadata.security.principals import GROUP_PREFIX
 from millstream_metadata.security_state import ProviderAccount
@@ -256,7 +257,7 @@ def delete(
         ]
         if not found:
             raise CommandError("no ACL matches exactly; `millstream acl list` lists the ACLs")
-        count = _count(len(found))
+        count = counted(len(found), "ACL")
         if invocation.dry_run:
             show_acls(output, found)
             output.note(f"would delete {count}")
@@ -274,7 +275,7 @@ def delete(
         ]
     if invocation.assume_yes or not output.prints_tables:
         show_acls(output, deleted)
-    output.note(f"deleted {_count(len(deleted))}")
+    output.note(f"deleted {counted(len(deleted), 'ACL')}")
 
 
 def list_acls(
@@ -494,7 +495,9 @@ def _create(invocation: Invocation, principal: str, wanted: Sequence["Acl"]) -> 
                 admin.create_acls(wanted[start : start + _ACLS_PER_REQUEST])
         show_acls(output, added, "Nothing to add: the ACLs already exist.")
         if added:
-            output.note(f"{'would add' if invocation.dry_run else 'added'} {_count(len(added))}")
+            output.note(
+                f"{'would add' if invocation.dry_run else 'added'} {counted(len(added), 'ACL')}"
+            )
         if principal.startswith(GROUP_PREFIX):
             warn_if_unknown_group(output, admin, principal.removeprefix(GROUP_PREFIX))
         else:
@@ -521,7 +524,3 @@ def _address(host: str | None) -> str:
         return "*" if host in (None, "*") else normalized_host(host)
     except ValueError:
         raise UsageError(f"--host {host!r} is not a single IP address") from None
-
-
-def _count(count: int) -> str:
-    return f"{count} ACL{'s' * (count != 1)}"

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import (
     EVERYONE,
@@ -157,8 +158,9 @@ class Grant:
         acl_output.warn_of_mistakes(output, self._acls)
         if self.added and (others := self._other_credentials(invocation, admin)):
             output.note(
-                f"warning: ACLs belong to the user, so the new ACLs also apply to {others} other "
-                f"credential{'s' * (others != 1)} of {user}; to avoid that, use another user name"
+                "warning: ACLs belong to the user, so the new ACLs also apply to "
+                f"{counted(others, 'other credential')} of {user}; to avoid that, use another "
+                "user name"
             )
         decision = admin.check_access(self._principal, "DESCRIBE", "CLUSTER")
         if decision.allowed and decision.acl is None:

@@ -1,8 +1,7 @@
 """Parses the option --expires, and formats the times of tokens and certificates."""
 
-from datetime import UTC, datetime
-
 from millstream.shared.units import parse_duration_ms, reject_months
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.cli.invocation.failures import UsageError
 
 _LIFETIME_MS_MAX = 36_500 * 86_400_000
@@ -24,4 +23,4 @@ def time_text(timestamp_ms: int | None) -> str:
     """Format a time in UTC, to the second. None means never."""
     if timestamp_ms is None:
         return "never"
-    return f"{datetime.fromtimestamp(timestamp_ms / 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{format_timestamp(timestamp_ms)[:19]}Z"

@@ -2,9 +2,9 @@
 
 import re
 from contextlib import suppress
-from difflib import get_close_matches
 
 from millstream.shared.units import BYTE_UNITS, unit_of
+from millstream.shared.wording import did_you_mean
 from millstream_server.cli.invocation.failures import UsageError
 
 _VALUE = re.compile(r"(\d+(?:\.\d+)?)\s*(.*)", re.ASCII)
@@ -19,9 +19,8 @@ def parse_key(text: str) -> str:
         return key
     if key == "request_percentage":
         raise UsageError("Kafka's quota request_percentage is not supported: use request_rate")
-    near = get_close_matches(key, QUOTA_KEYS, n=1)
-    advice = f"did you mean {near[0]}?" if near else f"use {', '.join(QUOTA_KEYS)}"
-    raise UsageError(f"there is no quota {text!r}; {advice}")
+    advice = did_you_mean(key, QUOTA_KEYS) or f"; use {', '.join(QUOTA_KEYS)}"
+    raise UsageError(f"there is no quota {text!r}{advice}")
 
 
 def parse_limit(key: str, text: str) -> float:

@@ -2,9 +2,9 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from difflib import get_close_matches
 from typing import NamedTuple
 
+from millstream.shared.wording import similar
 from millstream_metadata.security.principals import GROUP_PREFIX
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
@@ -153,7 +153,7 @@ def parse_operations(texts: Iterable[str]) -> list[str]:
     found = [name.upper().replace("-", "_") for text in texts for name in text.split(",")]
     for operation in found:
         if operation not in OPERATIONS:
-            near = get_close_matches(operation, OPERATIONS, n=1)
+            near = similar(operation, OPERATIONS)
             advice = f"did you mean {spelled(near)}?" if near else f"use {spelled(OPERATIONS)}"
             raise UsageError(f"there is no operation {operation.lower()!r}; {advice}")
     return found

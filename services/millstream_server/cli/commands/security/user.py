@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream.shared.wording import counted
 from millstream_server.cli.admin.display_names import user_label
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
@@ -137,7 +138,7 @@ def delete(invocation: Invocation, name: _USER) -> None:
         if name not in users:
             raise CommandError(f"there is no user {name!r}; {suggest_user(name, users)}")
         count = users[name]["tokenCount"]
-        tokens = f" and {count} token{'s' * (count != 1)}" if count else ""
+        tokens = f" and {counted(count, 'token')}" if count else ""
         has_acls = bool(admin.list_acls(AclFilter(USER_PREFIX + name)))
         if invocation.dry_run:
             output.note(f"would delete user {name}{tokens}")

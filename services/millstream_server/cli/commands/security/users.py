@@ -3,12 +3,12 @@
 import secrets
 import sys
 from collections.abc import Iterable
-from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
 import typer
 
 from millstream.shared.text_files import decode_text
+from millstream.shared.wording import similar
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
@@ -45,7 +45,7 @@ def check_password_name(name: str) -> None:
 
 def suggest_user(name: str, known: Iterable[str]) -> str:
     """Return advice for a name that is not among the known users."""
-    near = get_close_matches(name, sorted(known), n=1)
+    near = similar(name, known)
     return f"did you mean {near[0]!r}?" if near else "`millstream user list` lists the users"
 
 
@@ -108,7 +108,7 @@ def warn_if_unknown_group(output: Output, admin: "Admin", name: str) -> None:
     if name in known:
         return
     by_folded = {group.casefold(): group for group in known}
-    near = get_close_matches(name.casefold(), sorted(by_folded), n=1)
+    near = similar(name.casefold(), by_folded)
     advice = (
         f"did you mean {by_folded[near[0]]!r}?"
         if near

@@ -3,6 +3,8 @@
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any
 
+from millstream.shared.wording import plural
+
 if TYPE_CHECKING:
     from millstream import PartitionUsage
 
@@ -49,4 +51,4 @@ def storage_warnings(topic: str, partitions: Collection[dict[str, Any]]) -> list
 def numbered(noun: str, numbers: Iterable[int]) -> str:
     """Return a text such as ``broker 1`` or ``partitions 0, 2``."""
     ordered = sorted(numbers)
-    return f"{noun}{'s' * (len(ordered) != 1)} {', '.join(map(str, ordered))}"
+    return f"{plural(len(ordered), noun)} {', '.join(map(str, ordered))}"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream.shared.wording import format_size
+from millstream.shared.wording import counted, format_size
 from millstream_metadata.topics import key_hash
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.topics import config as topic_config
@@ -170,7 +170,7 @@ def create(
             created.append(topic)
             done = "could be created" if invocation.dry_run else "created"
             count = len(topic["partitions"])
-            invocation.output.note(f"{name} {done}: {count} partition{'s' * (count != 1)}")
+            invocation.output.note(f"{name} {done}: {counted(count, 'partition')}")
             topic_config.note_ineffective(invocation, admin, topic, wanted)
     if not invocation.output.prints_tables:
         invocation.output.show(created)

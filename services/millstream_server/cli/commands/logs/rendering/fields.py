@@ -1,10 +1,9 @@
 """Shows a list of fields as a table, or as JSON objects."""
 
 from collections.abc import Iterator, Sequence
-from difflib import get_close_matches
 
 from millstream import FieldList, FieldSummary, FieldValue
-from millstream.shared.wording import counted
+from millstream.shared.wording import counted, similar
 from millstream_server.cli.commands.logs.rendering.terminal_text import (
     BOLD,
     CYAN,
@@ -125,8 +124,8 @@ def omissions(found: FieldList, missing: Sequence[str], known: Sequence[str]) ->
             examples = ",".join(members[:_MEMBERS_MAX])
             yield f"{as_code(name)} is an object; name its fields, such as {as_code(examples)}"
         else:
-            similar = listed_as_code(get_close_matches(name, known), " or ")
-            advice = f"; did you mean {similar}?" if similar else ""
+            near = listed_as_code(similar(name, known, 3), " or ")
+            advice = f"; did you mean {near}?" if near else ""
             yield f"no matching line has the field {as_code(name)}{advice}"
 
 
