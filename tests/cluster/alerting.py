@@ -14,7 +14,6 @@ from millstream import (
     NewTopic,
     Producer,
     TopicPartition,
-    UnsupportedError,
 )
 from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_server.local_cluster import LocalCluster
@@ -48,12 +47,7 @@ class Alerting:
             AlertDestination("hook", "webhook", self.webhook.url),
             AlertDestination("pager", "alertmanager", self.alertmanager.url),
         ]
-
-        def apply():
-            with suppress(UnsupportedError):  # a new cluster first raises its metadata version
-                return self.admin.apply_alerts([rule], destinations)
-
-        wait_until(apply, "the metadata version", 0.1)
+        self.admin.apply_alerts([rule], destinations)
         wait_until(lambda: self.admin.describe_alert(rule.name).state == "ok", "a state", 0.1)
 
     def cause(self, service, status, message="Checkout failed"):

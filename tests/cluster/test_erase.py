@@ -208,7 +208,7 @@ def test_alerts_forget_the_groups_of_erased_lines_and_keep_the_others(node, fold
 @pytest.mark.full
 def test_an_erasure_that_lost_its_query_and_has_no_note_is_not_complete(tmp_path, run, monkeypatch):
     async def store_no_note(context, request):
-        """Version 0.4.0 stores none."""
+        """The erasures that 0.4.0 has stored have none."""
         return False
 
     with (

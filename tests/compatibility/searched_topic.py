@@ -19,7 +19,6 @@ from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from millstream_server.local_cluster import LocalCluster
-from millstream_server.search.older_versions.fields_0_5 import OLDER_FIELDS_WARNING
 from tests.waiting import wait_until
 
 _TOPIC = "logs.searched"
@@ -74,13 +73,13 @@ class SearchedTopic:
             wait_until(has_three_leaders, "three leaders", 0.2)
         for node in self._cluster.plan.with_role("broker"):
             with grpc.insecure_channel(node.address) as channel:
-                warnings = _check_prices(channel)
+                _check_prices(channel)
                 _check_problems(channel)
-                found = _searched(channel) | self._logql(channel, warnings)
+                found = _searched(channel) | self._logql(channel)
                 found |= self._other_scans(channel)
             assert found == _EXPECTED, node.name
 
-    def _logql(self, channel: grpc.Channel, warnings: list[str]) -> dict[str, object]:
+    def _logql(self, channel: grpc.Channel) -> dict[str, object]:
         end_ns = (self._start_ms + 1000) * 10**6
 
         def data_of(route: str, **parameters: object) -> object:
@@ -90,8 +89,7 @@ class SearchedTopic:
             )
             responses = LokiQueryServiceStub(channel).QueryLoki(request)
             result = json.loads(b"".join(response.json for response in responses))
-            # The instant query uses no label that comes from a field.
-            assert result.get("warnings", []) == ([] if route == "query" else warnings)
+            assert "warnings" not in result
             return result["data"]
 
         entries = data_of("query_range", query=f"{_SELECTOR} | json | took > 20")
@@ -119,28 +117,21 @@ class SearchedTopic:
         return {"alert": tested.peak_value, "erasure": dict(planned.plan.record_counts)}
 
 
-def _check_prices(channel: grpc.Channel) -> list[str]:
-    """Return the warnings of a count. An older leader does not report that 2.10 is a number, so a
-    newer broker may divide its group."""
+def _check_prices(channel: grpc.Channel) -> None:
+    """Every leader reports that 2.10 is a number, so that it has one group."""
     request = SearchRequest(topics=[_TOPIC], count={"fields": ["price"]})
     responses = list(SearchServiceStub(channel).Search(request))
     groups = {group.values[0]: group.count for each in responses for group in each.counts}
-    assert sum(groups.values()) == _LINES
-    assert groups.keys() - {"2.1"} == {"2.10"}
-    warnings = list(responses[-1].progress.warnings)
-    assert warnings in ([], [OLDER_FIELDS_WARNING])
-    return warnings
+    assert groups == {"2.10": _LINES}
+    assert not responses[-1].progress.warnings
 
 
 def _check_problems(channel: grpc.Channel) -> None:
-    """A newer broker lists the errors of older leaders too, and says that it cannot link them."""
     request = ListPatternsRequest(topics=[_TOPIC], problems=True)
     *_, last = SearchServiceStub(channel).ListPatterns(request)
-    if last.summary.has_problems:
-        [found] = last.patterns
-        assert (found.template, found.problem.occurrences) == ("order <*> failed", _LINES // 2)
-        warned = any("without any trace ID" in text for text in last.progress.warnings)
-        assert warned == bool(last.summary.unlinked_lines)
+    [found] = last.patterns
+    assert (found.template, found.problem.occurrences) == ("order <*> failed", _LINES // 2)
+    assert not last.summary.unlinked_lines
 
 
 def _searched(channel: grpc.Channel) -> dict[str, object]:

@@ -106,7 +106,7 @@ class World:
         if self.rule.kind == "new_pattern":
             labels = (level, *labels)
             key = (pattern_id(Signature(*labels)),)
-            fields = span, status, trace_id, trace_id
+            fields = span, status, trace_id
             traced = time_ms, time_ms + late_s * 1000, (*fields, *key), (*fields, *labels)
             self.traces.lines += [traced] * count
         self.lines += [(time_ms, time_ms + late_s * 1000, key, labels)] * count

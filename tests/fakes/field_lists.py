@@ -5,13 +5,12 @@ from functools import partial
 from types import SimpleNamespace
 
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
-from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.search.list_fields import list_fields
 
 
 async def responses_of(search, now_ms=lambda: 0, **options):
     admitted = partial(nullcontext, SimpleNamespace(clock=SimpleNamespace(monotonic_ms=now_ms)))
-    searches = SimpleNamespace(admitted=admitted, run=search, metadata_version=LATEST_VERSION)
+    searches = SimpleNamespace(admitted=admitted, run=search)
     call = list_fields(searches, ListFieldsRequest(**options), None)
     return [response async for response in call]
 

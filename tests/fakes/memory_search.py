@@ -6,7 +6,6 @@ from types import SimpleNamespace
 from msgspec import msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
-from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
@@ -45,7 +44,6 @@ class MemoryCluster:
     registry = SchemaRegistry()
 
     def __init__(self, **topics):
-        self.metadata_version = LATEST_VERSION
         self.parsers = NO_PARSERS
         self.memory_bytes = 1 << 24
         self.is_late = lambda: False
@@ -105,7 +103,6 @@ class MemoryCluster:
             topics=topics,
             topic=lambda _: of_events if self.parsers.reads_events else None,
             catalog=catalog_with(self.parsers),
-            metadata_version=self.metadata_version,
             schemas=self.registry,
         )
 

@@ -18,7 +18,6 @@ import pytest
 from millstream._admin import replicas
 from millstream.record import compression
 from millstream.v1.metadata_service_pb2 import ListTopicsRequest
-from millstream.v1.search_service_pb2 import SearchHit
 from millstream_metadata.clock.timeline import Timeline
 from millstream_server.alerts.evaluator import history
 from millstream_server.archive.broker.archiving import history_uploader
@@ -35,7 +34,6 @@ from millstream_server.runtime.system.platform import WRITE_BUFFERS_MAX
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.runtime.transport import listener
 from millstream_server.search.loki import encoding
-from millstream_server.search.older_versions import leaders_0_3
 from millstream_server.search.scan.sealed import read_ahead
 from millstream_server.shipper.files import continuation, existing_lines
 from millstream_server.storage import writer
@@ -181,15 +179,6 @@ def test_an_erasure_examines_every_cut_of_a_split_line(count):
     pieces = [split_lines.PieceLocation(offset, 1, "id", size_bytes) for offset in range(count)]
     windows = joined(split_lines.SplitLines(None, pieces).portions())
     assert joined(map(pairwise, windows)) == list(pairwise(pieces))
-
-
-@around(4)
-def test_each_hit_of_an_old_leader_is_interpreted(count):
-    value = b"x" * (leaders_0_3._STEP_BYTES // 4 - 10)
-    hits = [SearchHit(record={"value": value}) for _ in range(count)]
-    pauses = list(leaders_0_3.interpret_hits(hits))
-    assert len(pauses) == (count - 1) // 4
-    assert all(hit.HasField("line") for hit in hits)
 
 
 @around(log_retention._RETAINED_AT_ONCE)

@@ -20,7 +20,6 @@ from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.request import check_query
 from millstream_server.search.language.parser import QueryError, parse_query, quote_positions
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.secrets import query_of_mask
 
@@ -33,7 +32,7 @@ def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
     policy = deepcopy(requested)
     policy.topics[:] = list(dict.fromkeys(policy.topics))
     _check_topics(policy, image)
-    _check_condition(policy, image)
+    _check_condition(policy)
     action = policy.WhichOneof("action")
     if action is None:
         raise invalid("a policy needs an action: mask, drop or sample")
@@ -61,13 +60,12 @@ def normalized_regex(regex: str) -> str:
     return trimmed
 
 
-def _check_condition(policy: pb.Policy, image: Image) -> None:
+def _check_condition(policy: pb.Policy) -> None:
     check_query(condition_of(policy))
     try:
         parse_query(policy.where, mentions_for(policy))
     except QueryError as error:
         raise invalid(f"where: {error}") from None
-    check_derived_fields(image.metadata_version, condition_of(policy), ())
 
 
 def _check_topics(policy: pb.Policy, image: Image) -> None:

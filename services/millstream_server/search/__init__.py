@@ -12,5 +12,4 @@ In the order in which a search passes through them:
 - ``worker`` is that process. It runs ``tasks``, in which ``scan`` reads and filters the records.
 - ``results`` has one module or package for each kind of result, such as hits or counts.
   ``statistics`` has the sums, percentiles and distinct values that several kinds share.
-- ``older_versions`` serves brokers of earlier releases during an upgrade.
 """

@@ -9,10 +9,6 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.fields.extraction.names import NAME_LENGTH_MAX
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.older_versions.derived_fields import (
-    check_derived_fields,
-    without_written,
-)
 from millstream_server.search.results.fields.merge import FieldTotals
 from millstream_server.search.service import Searches
 
@@ -31,7 +27,6 @@ async def list_fields(
     problem = _problem_with(request)
     if problem:
         raise ServiceError(Reason.INVALID_REQUEST, problem)
-    check_derived_fields(searches.metadata_version, "", without_written(request.fields))
     search = pb.SearchRequest(
         topics=request.topics,
         query=request.query,

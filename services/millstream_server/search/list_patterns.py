@@ -6,7 +6,6 @@ from contextlib import aclosing, suppress
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
-from millstream_metadata.metadata_version import FIELDS_VERSION, FRAME_FOLDERS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
 from millstream_server.runtime.rpc.callers import Caller
@@ -26,15 +25,8 @@ async def list_patterns(
 ) -> AsyncGenerator[pb.ListPatternsResponse]:
     """Yield the progress, and then the patterns. Raises ServiceError."""
     with searches.admitted() as context:
-        has_stored_patterns = searches.metadata_version >= FIELDS_VERSION
-        examples = DeferredExamples() if has_stored_patterns or request.problems else None
-        listing = PatternListing(
-            request,
-            context.clock.wall_ms(),
-            context.memory_bytes,
-            examples,
-            accepts_folders=searches.metadata_version >= FRAME_FOLDERS_VERSION,
-        )
+        examples = DeferredExamples()
+        listing = PatternListing(request, context.clock.wall_ms(), context.memory_bytes, examples)
         progress = pb.SearchProgress()
         async with aclosing(searches.run(listing.search, caller, listing)) as responses:
             async for response in responses:
@@ -68,7 +60,7 @@ async def list_patterns(
         for _ in listing.finish():
             await asyncio.sleep(0)
         leaders = Leaders(context, caller)
-        while examples and examples.requests:
+        while examples.requests:
             await read_examples(examples, leaders)
             yield pb.ListPatternsResponse(progress=progress)
         for result in listing.responses(progress):

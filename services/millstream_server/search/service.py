@@ -9,6 +9,7 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.topic_scope import Scope
+from millstream_server.logs.derived_fields.fields import WRITTEN_PREFIX
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
@@ -20,11 +21,6 @@ from millstream_server.search.gather.removals import Removals
 from millstream_server.search.gather.request import check_query, starting_position
 from millstream_server.search.gather.search import Search
 from millstream_server.search.language.foreign_syntax import Hint
-from millstream_server.search.older_versions.derived_fields import (
-    check_derived_fields,
-    check_hit_fields,
-    without_written,
-)
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.schema_versions.advice import FieldUses, Uses
 
@@ -103,11 +99,6 @@ class Searches:
             self._waiting -= 1
 
     @property
-    def metadata_version(self) -> int:
-        """The version that all nodes of the cluster support."""
-        return self._routing.image.metadata_version
-
-    @property
     def memory_bytes(self) -> int:
         """The memory in which a search may merge its results."""
         return self._context.memory_bytes
@@ -128,10 +119,8 @@ class Searches:
         position = starting_position(request, context.clock.wall_ms())
         await self._select_topics(request, scope, position, caller)
         count = request.count
-        if request.fields:
-            check_hit_fields(self.metadata_version)
-        names = [*count.fields, *without_written(request.fields)]
-        check_derived_fields(self.metadata_version, request.query, names, count.statistics)
+        # SQL asks for ``@written.level`` beside ``level``, which needs no second warning.
+        shown = [name for name in request.fields if not name.startswith(WRITTEN_PREFIX)]
         principal = principal_text(caller.principal)
         hints += (
             Hint(text, is_negated=False) for text in scope.hints(self._routing.image, principal)
@@ -141,7 +130,7 @@ class Searches:
             scope,
             position,
             hints,
-            FieldUses(request.query, [*names, *aggregated_fields], count.statistics),
+            FieldUses(request.query, [*count.fields, *shown, *aggregated_fields], count.statistics),
             aggregation,
             partial(scope.permission_warnings, reader=principal),
         )

@@ -74,7 +74,7 @@ class FindMatchesResponse(_message.Message):
     USED_SCHEMAS_FIELD_NUMBER: _builtins.int
     DOUBTFUL_OFFSETS_FIELD_NUMBER: _builtins.int
     further_record_count: _builtins.int
-    """As in `ErasurePlan`. Version 0.4.0 leaves it unset, and ignores `anywhere`."""
+    """As in `ErasurePlan`."""
     has_lost_records: _builtins.bool
     """True if the continuous backup has records that the log has lost. They are not scanned."""
     unreadable_count: _builtins.int
@@ -153,7 +153,7 @@ class FindAlertCopiesRequest(_message.Message):
 
     @_builtins.property
     def store_note(self) -> Global___AlertErasureNote:
-        """Makes the evaluator complete this note, and store it in `__alert_state`. Version 0.4.0 ignores it."""
+        """Makes the evaluator complete this note, and store it in `__alert_state`."""
 
     @_builtins.property
     def note(self) -> Global___AlertErasureNote:
@@ -492,7 +492,7 @@ class DescribeErasingResponse(_message.Message):
     backup_problem: _builtins.str
     """Why the backup rounds that it drives fail."""
     erases_set_aside_records: _builtins.bool
-    """True if its passes erase the records that an erasure names only for set-aside segments. Version 0.4.0 ignores them."""
+    """Always true. Without it, a broker of 0.7.0 rejects the erasure of records in set-aside segments."""
     @_builtins.property
     def set_aside_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The set-aside folders."""

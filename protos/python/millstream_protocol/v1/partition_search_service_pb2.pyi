@@ -70,7 +70,7 @@ class _StreamItemEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_StreamItem
     STREAM_ITEM_HASH: _StreamItem.ValueType  # 4
     """A hash of all labels, which suffices to count streams."""
     STREAM_ITEM_LABEL_PAIR: _StreamItem.ValueType  # 5
-    """Each label, as `name=value`. This needs metadata version 13."""
+    """Each label, as `name=value`."""
 
 class StreamItem(_StreamItem, metaclass=_StreamItemEnumTypeWrapper):
     """The items to which a scan reduces each stream."""
@@ -86,7 +86,7 @@ STREAM_ITEM_SERIES: StreamItem.ValueType  # 3
 STREAM_ITEM_HASH: StreamItem.ValueType  # 4
 """A hash of all labels, which suffices to count streams."""
 STREAM_ITEM_LABEL_PAIR: StreamItem.ValueType  # 5
-"""Each label, as `name=value`. This needs metadata version 13."""
+"""Each label, as `name=value`."""
 Global___StreamItem: _TypeAlias = StreamItem  # noqa: Y015
 
 @_typing.final
@@ -345,8 +345,8 @@ class SearchSpanRequest(_message.Message):
     parsers: _builtins.bytes
     """The compiled parsers of the topic, as `ParserSet` encodes them. The leader's own image may be older than the caller's."""
     accepts_marked_numbers: _builtins.bool
-    """The labels of groups may have the JSON number 2.10 as 2.10e-00, which distinguishes it from the text "2.10". Version 0.5.0
-    neither sets nor reads this.
+    """The labels of groups may have the JSON number 2.10 as 2.10e-00, which distinguishes it from the text "2.10". Every caller
+    sets this, because a leader of 0.7.0 reads it.
     """
     search_id: _builtins.int
     """Distinguishes the running searches of a cluster. A leader bundles the scans of one search. Zero: the scan runs alone."""
@@ -355,7 +355,7 @@ class SearchSpanRequest(_message.Message):
     earlier, a scan may leave its own in `SearchSpanResponse.omitted` or `remaining`.
     """
     accepts_exact_labels: _builtins.bool
-    """The caller knows the mark of labels that are grouped exactly. Version 0.6.0 does not."""
+    """The labels of counts and fields may have the mark of exact groups. Every caller sets this, because a leader of 0.7.0 reads it."""
     query: _builtins.str
     """As in `SearchRequest`."""
     logql: _builtins.str
@@ -516,9 +516,7 @@ class SearchSpanResponse(_message.Message):
     worker_us: _builtins.int
     """The CPU time that the worker used, for the quota of the client."""
     scan_version: _builtins.int
-    """How the leader has read the request: 0 in version 0.3.0, which ignores `sort_by_nanos` and probes, 1 in version 0.4.0, and at least 2 if
-    it knows `SearchSpanRequest.kind`. Each later version of the parser adds 1. Set only if records were scanned.
-    """
+    """One more than the version of the leader's parser. Set only if records were scanned."""
     has_matches: _builtins.bool
     """The scan passed a record to its collector."""
     archive_failure: _builtins.str
@@ -920,7 +918,7 @@ class CountOptions(_message.Message):
 
     @_builtins.property
     def series(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Count only these series. Each is the digests of its values, joined with spaces. Empty: all series. Version 0.3.0 ignores it."""
+        """Count only these series. Each is the digests of its values, joined with spaces. Empty: all series."""
 
     def __init__(
         self,
@@ -1283,13 +1281,13 @@ class SignatureCounting(_message.Message):
     new_since_ms: _builtins.int
     """As in `PatternSummary`."""
     with_line_patterns: _builtins.bool
-    """Whether to fill `line_pattern` and `detected_level` in each `SignatureCount`. This needs metadata version 13."""
+    """Whether to fill `line_pattern` and `detected_level` in each `SignatureCount`."""
     may_defer_examples: _builtins.bool
     """The scan need not read a line only to fill the text of an example. The caller asks for the examples that it shows."""
     for_problems: _builtins.bool
-    """Return only errors, with `SignatureCount.errors` and the trace IDs of the examples. Version 0.6.0 ignores it."""
+    """Return only errors, with `SignatureCount.errors` and the trace IDs of the examples."""
     accepts_folders: _builtins.bool
-    """Whether an exception may have folders and details, as in `HTTPError [4xx] @ post (orders/views.py)`. This needs metadata version 17."""
+    """Whether an exception may have folders and details, as in `HTTPError [4xx] @ post (orders/views.py)`."""
     @_builtins.property
     def offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """If there are any, only the lines at these offsets count."""
@@ -1745,10 +1743,10 @@ class StreamListing(_message.Message):
     label: _builtins.str
     """The label for `STREAM_ITEM_LABEL_VALUE`."""
     with_item_bytes: _builtins.bool
-    """Whether to fill `ScannedStreams.item_bytes`. This needs metadata version 13."""
+    """Whether to fill `ScannedStreams.item_bytes`."""
     @_builtins.property
     def kept_labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """If there are any, a stream is reduced to the labels with these names first. This needs metadata version 13."""
+        """If there are any, a stream is reduced to the labels with these names first."""
 
     def __init__(
         self,

@@ -37,9 +37,9 @@ class StandingCounts(_message.Message):
     is_backlog: _builtins.bool
     """The scan is one of many that read stored records, instead of the new records of one tick."""
     checks_arrivals: _builtins.bool
-    """Also set `StandingResults.is_timely`. Leaders before version 0.6.0 ignore this."""
+    """Also set `StandingResults.is_timely`."""
     has_spans: _builtins.bool
-    """The topic may hold spans of traces, whose ends replace their timestamps. This needs metadata version 16."""
+    """The topic may hold spans of traces, whose ends replace their timestamps."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingCount]:
         """The queries."""
@@ -174,9 +174,9 @@ class StandingCount(_message.Message):
     by_signature: _builtins.bool
     """Group the lines by their signature too. Its level and its text are the last two labels."""
     accepts_exact_labels: _builtins.bool
-    """As `SearchSpanRequest.accepts_exact_labels`. A rule whose stored groups are from version 0.6.0 does not set it."""
+    """As `SearchSpanRequest.accepts_exact_labels`. An evaluator of 0.7.0 does not set it while a rule has groups that 0.6.0 has stored."""
     accepts_folders: _builtins.bool
-    """As `SignatureCounting.accepts_folders`, for `by_signature`."""
+    """As `SignatureCounting.accepts_folders`. Every caller sets it with `by_signature`, because a leader of 0.7.0 reads it."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchCounting`."""
@@ -274,7 +274,6 @@ class StandingResult(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    TALLIES_FIELD_NUMBER: _builtins.int
     STOP_OFFSET_FIELD_NUMBER: _builtins.int
     IS_SLOW_FIELD_NUMBER: _builtins.int
     LOSS_FIELD_NUMBER: _builtins.int
@@ -287,10 +286,6 @@ class StandingResult(_message.Message):
     """The query used up its own share of the scan, and should not be scanned with others."""
     loss: _builtins.str
     """Why some lines can never be counted. Empty on success."""
-    @_builtins.property
-    def tallies(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingTally]:
-        """Replaces `columns` in the untyped messages of versions up to 0.4.0."""
-
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences about lines that were not counted as usual."""
@@ -306,7 +301,6 @@ class StandingResult(_message.Message):
     def __init__(
         self,
         *,
-        tallies: _abc.Iterable[Global___StandingTally] | None = ...,
         stop_offset: _builtins.int | None = ...,
         is_slow: _builtins.bool = ...,
         loss: _builtins.str = ...,
@@ -316,7 +310,7 @@ class StandingResult(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "columns", b"columns", "stop_offset", b"stop_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "columns", b"columns", "is_slow", b"is_slow", "loss", b"loss", "stop_offset", b"stop_offset", "tallies", b"tallies", "unreadable", b"unreadable", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset", "columns", b"columns", "is_slow", b"is_slow", "loss", b"loss", "stop_offset", b"stop_offset", "unreadable", b"unreadable", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__stop_offset: _TypeAlias = _typing.Literal["stop_offset"]  # noqa: Y015
     _WhichOneofArgType__stop_offset: _TypeAlias = _typing.Literal["_stop_offset", b"_stop_offset"]  # noqa: Y015
@@ -431,51 +425,3 @@ class TallyColumns(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TallyColumns: _TypeAlias = TallyColumns  # noqa: Y015
-
-@_typing.final
-class StandingTally(_message.Message):
-    """One tally of `TallyColumns`."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    LABELS_FIELD_NUMBER: _builtins.int
-    COUNT_FIELD_NUMBER: _builtins.int
-    FIRST_MS_FIELD_NUMBER: _builtins.int
-    NEWEST_MS_FIELD_NUMBER: _builtins.int
-    NEWEST_OFFSETS_FIELD_NUMBER: _builtins.int
-    PARTIAL_FIELD_NUMBER: _builtins.int
-    count: _builtins.int
-    """The number of lines."""
-    first_ms: _builtins.int
-    """The smallest timestamp."""
-    partial: _builtins.bytes
-    """The encoded partial result of the statistic."""
-    @_builtins.property
-    def labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """As `SearchCount.values`."""
-
-    @_builtins.property
-    def newest_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The timestamps of the newest few lines, the newest last."""
-
-    @_builtins.property
-    def newest_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The offsets of those lines."""
-
-    def __init__(
-        self,
-        *,
-        labels: _abc.Iterable[_builtins.str] | None = ...,
-        count: _builtins.int = ...,
-        first_ms: _builtins.int = ...,
-        newest_ms: _abc.Iterable[_builtins.int] | None = ...,
-        newest_offsets: _abc.Iterable[_builtins.int] | None = ...,
-        partial: _builtins.bytes = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "first_ms", b"first_ms", "labels", b"labels", "newest_ms", b"newest_ms", "newest_offsets", b"newest_offsets", "partial", b"partial"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___StandingTally: _TypeAlias = StandingTally  # noqa: Y015

@@ -55,8 +55,7 @@ def traces_query(rule: EvaluatedRule, step_ms: int) -> StandingQuery:
     return replace(
         rule.standing_query(step_ms),
         query=rule.narrowed(MAY_BE_ERROR),
-        # A leader of version 0.6.0 does not know the last field.
-        fields=("span_kind", STATUS.name, "trace_id", ANY_TRACE_ID.name),
+        fields=("span_kind", STATUS.name, ANY_TRACE_ID.name),
         window_ms=2 * _stride_ms(step_ms),
         lookback_ms=0,
     )
@@ -116,10 +115,10 @@ class FailedRequests:
             for key, group in window.groups.items():
                 problem = _problem_in(signature_in(group))
                 if problem.is_error:
-                    span_kind, status, *trace_ids = group.labels[:-2]
+                    span_kind, status, written_id = group.labels[:-2]
                     kind = kind_of(status, span_kind)
                     error = TraceError(problem, group.first_ms, kind)
-                    trace_id = next(filter(None, map(normalized_id, trace_ids)), None)
+                    trace_id = normalized_id(written_id)
                     self._add(Occurrence(key[-1:], error, trace_id, group, window, key))
 
     def _add(self, occurrence: Occurrence) -> None:

@@ -205,10 +205,7 @@ class AlertEvaluator(Collector):
             if leader_id == context.identity.node_id:
                 return (await self._own_term().forget_groups(request)).forgotten_total
             method = context.stub(context.cluster.image, leader_id).ForgetGroups
-            too_old = (
-                f"broker {leader_id} evaluates the rules, and cannot forget groups: upgrade it"
-            )
-            response = await forward(method, request, None, _COMMIT_S, if_unimplemented=too_old)
+            response = await forward(method, request, None, _COMMIT_S)
         except ServiceError as error:
             if error.reason not in (Reason.NOT_LEADER, Reason.UNKNOWN_TOPIC):
                 raise

@@ -1,14 +1,13 @@
 """Checks a destination with the row of its kind. No I/O. No error quotes a secret."""
 
-from millstream_metadata.catalog import StoredDestination, check_destination_allowed
+from millstream_metadata.catalog import StoredDestination
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from millstream_server.alerts.evaluator.notifications import destination_of
 from millstream_server.catalog.names import invalid
 
 
-def check_destination(stored: StoredDestination, metadata_version: int) -> None:
-    """Raise ServiceError INVALID_REQUEST, or UNSUPPORTED if some nodes may not know the kind."""
-    check_destination_allowed(stored.kind, metadata_version)
+def check_destination(stored: StoredDestination) -> None:
+    """Raise ServiceError INVALID_REQUEST."""
     destination = destination_of(stored)
     kind = DESTINATION_KINDS[destination.kind]
     for other in DESTINATION_KINDS.values():

@@ -73,7 +73,7 @@ class Destinations(Items[StoredDestination, StoredDestination]):
         with about(self._label(wanted.name) if wanted.name in self._declared else self.noun):
             if not wanted.url:
                 raise invalid("a new destination needs a URL")
-            check_destination(wanted, self.image.metadata_version)
+            check_destination(wanted)
         self.transaction.change.destinations.append(wanted.message())
         return True
 

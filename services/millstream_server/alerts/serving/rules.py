@@ -11,7 +11,6 @@ from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.kinds import selection_of, watches_lines
 from millstream_server.alerts.owners import owner_caller, owner_of, rule_reader
 from millstream_server.alerts.permissions import RulePermissions
-from millstream_server.alerts.serving.validation import check_supported
 from millstream_server.catalog.items import Items
 from millstream_server.catalog.names import about, invalid
 from millstream_server.catalog.permissions import CatalogPermissions, not_the_owner
@@ -73,7 +72,6 @@ class Rules(Items[pb.AlertRule, AlertRuleRecord]):
                     Reason.PERMISSION_DENIED,
                     "an anonymous client must be allowed to describe all that the rule can select",
                 )
-            check_supported(wanted, self.image.metadata_version)
             for name in wanted.destinations:
                 if name not in self._destinations:
                     known = ", ".join(sorted(self._destinations)[:20]) or "none"

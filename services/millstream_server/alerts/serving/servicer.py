@@ -9,7 +9,6 @@ from millstream.shared.alert_kinds import is_observing
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.catalog import StoredDestination
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import check_single_sign_on_allowed
 from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
@@ -24,7 +23,6 @@ from millstream_server.alerts.serving.rules import Rules
 from millstream_server.alerts.serving.validation import (
     DAY_MS,
     check_forgettable,
-    check_supported,
     check_testable,
     checked_rule,
     time_range,
@@ -93,7 +91,6 @@ class AlertServicer:
             return
         if not owner_of(caller, image.security).is_provider_user:
             return
-        check_single_sign_on_allowed("rules of users with groups", image.metadata_version)
         authorizer = self._store.authorizer
         lifetime_ms = authorizer.groups_lifetime_ms
         change = confirmation(
@@ -190,7 +187,6 @@ class AlertServicer:
         if request.HasField("rule"):
             rule = checked_rule(request.rule)
             check_testable(rule)
-            check_supported(rule, image.metadata_version)
         elif request.name:
             rule = Rules(self._store.begin(caller, image)).visible(request.name).rule
             check_testable(rule)

@@ -11,20 +11,12 @@ from difflib import get_close_matches
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream.v1.search_service_pb2 import SearchRequest
-from millstream_metadata.catalog import check_rule_allowed
-from millstream_metadata.metadata_version import (
-    SCHEMAS_VERSION,
-    check_alert_options_allowed,
-    check_allowed,
-)
 from millstream_server.alerts.kinds import KINDS, watches_lines
 from millstream_server.alerts.numbers import exact_number, plain
 from millstream_server.catalog.limits import ITEM_BYTES_MAX
 from millstream_server.catalog.names import check_name, check_title, check_topics, invalid
 from millstream_server.cluster.health_rules import GROUP_FINDINGS, FindingCode
 from millstream_server.search.gather.request import check_query, starting_position
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
-from millstream_server.search.older_versions.positions_0_6 import check_positions
 from millstream_server.search.terms.values import exact_number_in
 
 DAY_MS = 86_400_000
@@ -89,19 +81,6 @@ def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:
     _check_groups(rule)
     _check_notifications(rule)
     return rule
-
-
-def check_supported(rule: pb.AlertRule, metadata_version: int) -> None:
-    """Check that every node can evaluate a valid rule."""
-    check_rule_allowed(rule.kind, metadata_version)
-    check_derived_fields(metadata_version, rule.query, rule.group_by, [rule.statistic])
-    check_positions(metadata_version, rule.query)
-    if rule.exact_above:
-        check_allowed(
-            "thresholds with more digits than a double", SCHEMAS_VERSION, metadata_version
-        )
-    if rule.for_ms or rule.keep_firing_ms or rule.remind_ms:
-        check_alert_options_allowed("the options for, keep-firing and remind", metadata_version)
 
 
 def check_testable(rule: pb.AlertRule) -> None:

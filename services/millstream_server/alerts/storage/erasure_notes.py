@@ -1,7 +1,7 @@
 """The notes with which erasures finish their work on alerts without their queries. No I/O.
 
 A note is a record of ``__alert_state`` with the key ``erasure/ID``. Its value is an
-``AlertErasureNote`` in Protobuf. Version 0.4.0 ignores such records.
+``AlertErasureNote`` in Protobuf.
 """
 
 from collections.abc import Collection, Iterable

@@ -18,8 +18,6 @@ from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.language.erasure_query import erasure_filter
 from millstream_server.search.language.positions import everywhere
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
-from millstream_server.search.older_versions.positions_0_6 import check_positions
 from millstream_server.search.results.unreadable import UnreadableTally
 from millstream_server.search.scan.messages import schemas_in, used_schemas
 from millstream_server.search.workers import Workers
@@ -57,8 +55,6 @@ async def find_matches(
     asked = request.wanted
     (topic,) = request.wanted.topics
     image = await replicas.context.cluster.read_barrier()
-    check_derived_fields(image.metadata_version, asked.query, ())  # The planner may be older.
-    check_positions(image.metadata_version, asked.query)
     positions, query = erasure_filter(asked.query)
     wanted = WantedRecords(
         query,

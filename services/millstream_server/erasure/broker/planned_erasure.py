@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1.queue_service_pb2 import ListQueuesResponse
-from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
@@ -22,7 +21,6 @@ from millstream_server.erasure.planning.plans import (
     add_matches,
     backup_warnings,
     check_request,
-    check_set_aside_support,
     long_line_warnings,
     unreadable_warnings,
     unscanned_topics,
@@ -32,9 +30,6 @@ from millstream_server.erasure.planning.selection import TargetTopic, select_tar
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.schemas.decoding import SchemaUse
-from millstream_server.search.older_versions.fields_0_5 import erasure_warnings
-from millstream_server.search.older_versions.positions_0_6 import check_positions
-from millstream_server.search.older_versions.secret_terms import check_secret_terms
 from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.schema_versions.checks import SchemaVersionChecks
@@ -75,9 +70,6 @@ class PlannedErasure:
         """Find all matches. Raises ServiceError if any partition cannot be scanned completely."""
         context = self._context
         await context.routing.refresh()
-        check_backups_allowed(context.image.metadata_version)
-        check_secret_terms(context.image.metadata_version, self.wanted.query)
-        check_positions(context.image.metadata_version, self.wanted.query)
         targets = await self._select(access)
         self.topic_ids = [target.topic_id for target in targets]
         entries = set(self.wanted.topics)
@@ -94,9 +86,6 @@ class PlannedErasure:
         unscanned = without_dropped(self.records, await self._earlier_unscanned())
         self.summary.unscanned_topics.extend(
             unscanned_topics(unscanned, targets, entries, context.image)
-        )
-        self.summary.warnings.extend(
-            erasure_warnings(context.image.metadata_version, self.wanted.query)
         )
         self.summary.warnings.extend(unreadable_warnings(self._unreadable))
         self.summary.warnings.extend(long_line_warnings(self._doubtful_lines))
@@ -133,8 +122,6 @@ class PlannedErasure:
                 entries, candidates, context.image, log_topics, access, also=dead_letters.names
             )
             self.summary.includes_dead_letters = True
-            # The scans forward the request, also to older brokers, which do not know this field.
-            self.wanted.include_dead_letters = False
         else:
             warnings += dead_letters.warnings()
             self.summary.omitted_dead_letter_topics.extend(dead_letters.names)
@@ -195,7 +182,7 @@ class PlannedErasure:
             self._run_count += run_count(found.records)
             check_run_count(self._run_count)
             self.records.MergeFrom(found.records)
-            add_matches(self.summary, target.name, found, anywhere=self.wanted.anywhere)
+            add_matches(self.summary, target.name, found)
             self._used_schemas[target.name] |= schemas_in(found.used_schemas)
             if found.unreadable_count:
                 unreadable = found.unreadable_count, found.first_unreadable
@@ -232,7 +219,6 @@ class PlannedErasure:
     async def _find_other_copies(self) -> None:
         summary = self.summary
         brokers = await self._context.describe_brokers(self.topic_ids)
-        check_set_aside_support(self.records, brokers.values())
         for node_id, broker in brokers.items():
             if broker is None:
                 summary.warnings.append(

@@ -9,7 +9,6 @@ from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.broker_erasure_service_pb2 import (
-    DescribeErasingResponse,
     FindMatchesResponse,
 )
 from millstream_server.cluster.erasures.wire import record_count
@@ -26,7 +25,7 @@ from millstream_server.search.language.parser import (
 )
 from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.trace_ids import LITERAL_ID_WARNING
-from millstream_server.storage.model.erased_offsets import PartitionId, is_set_aside_id
+from millstream_server.storage.model.erased_offsets import PartitionId
 from millstream_server.storage.model.offset_ranges import OffsetRange
 
 
@@ -74,25 +73,9 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
     return warnings
 
 
-def add_matches(
-    summary: pb.ErasurePlan, topic: str, found: FindMatchesResponse, *, anywhere: bool
-) -> None:
-    """Add a partition's matches to a plan. Raises ServiceError if its leader ignored the reach.
-
-    A broker of version 0.4.0 ignores ``anywhere``, and returns no count of further records. The
-    missing count makes both the planning broker and the command reject the plan. ``Erase`` repeats
-    the field, so that an older broker rejects it for any client.
-    """
-    if not found.HasField("further_record_count"):
-        if anywhere:
-            raise ServiceError(
-                Reason.UNSUPPORTED,
-                f"a leader of {topic} runs version 0.4.0, which lacks --anywhere, so nothing was "
-                "erased; upgrade all brokers first",
-            )
-        summary.ClearField("further_record_count")
-    elif summary.HasField("further_record_count"):
-        summary.further_record_count += found.further_record_count
+def add_matches(summary: pb.ErasurePlan, topic: str, found: FindMatchesResponse) -> None:
+    """Add a partition's matches to a plan."""
+    summary.further_record_count += found.further_record_count
     summary.record_counts[topic] += record_count(found.records)
     summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
     summary.warnings.extend(
@@ -138,19 +121,6 @@ def long_line_warnings(lines: Collection[tuple[str, int, int]]) -> list[str]:
         f"may misjudge them: {positions}{others}; check these lines, and to erase one, use its "
         "position or a text that it contains as the query"
     ]
-
-
-def check_set_aside_support(
-    records: pb.ErasedRecords, brokers: Iterable[DescribeErasingResponse | None]
-) -> None:
-    """Raise ServiceError if a running broker would ignore some of the records."""
-    is_needed = any(is_set_aside_id(runs.topic_id) for runs in records.runs)
-    if is_needed and not all(each.erases_set_aside_records for each in brokers if each):
-        raise ServiceError(
-            Reason.UNSUPPORTED,
-            "set-aside segments have matches that version 0.4.0 cannot erase, so nothing was "
-            "erased; upgrade all brokers first",
-        )
 
 
 def backup_warnings(summary: pb.ErasurePlan, image: Image, unrecorded_url: str) -> list[str]:

@@ -14,8 +14,6 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.broker.chunks import evicted_chunk, in_time_range
-from millstream_server.search.older_versions.fields_0_5 import check_forwarded, unmark_numbers
-from millstream_server.search.older_versions.messages_0_4 import serve_untyped
 from millstream_server.search.workers import Workers
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
 from millstream_server.storage.model.errors import StorageError
@@ -101,16 +99,9 @@ class PartitionSearch:
         self, request: pb.SearchSpanRequest, caller: Caller
     ) -> pb.SearchSpanResponse:
         """Scan a chunk, or divide it if it is too large. Raises ServiceError."""
-        if request.WhichOneof("kind") is None:
-            return await serve_untyped(self._search_for_caller, request)
-        check_forwarded(self._context.cluster.image.metadata_version, request)
-        return await self._search_for_caller(request)
-
-    async def _search_for_caller(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
-        response = await self.search(request)
-        if not request.accepts_marked_numbers:
-            unmark_numbers(response)
-        return response
+        if request.WhichOneof("kind") is None:  # A later release has asked for a new kind.
+            raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to run this search")
+        return await self.search(request)
 
     async def search(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         """Like ``search_span``, for this broker itself."""

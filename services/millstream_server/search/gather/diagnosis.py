@@ -30,7 +30,6 @@ from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.language.needs import Need, need_to_match, needs_of
 from millstream_server.search.language.parser import extractions_in, parse_query, split_positions
 from millstream_server.search.language.positions import POSITION_NAMES
-from millstream_server.search.older_versions.leaders_0_3 import is_old_scan, old_scan_warning
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.terms.values import quoted_name
 
@@ -86,14 +85,10 @@ class FieldDiagnosis:
         needs = dict.fromkeys([*matches, *needs_of(term, names), *needs_of(None, shown)])
         usable = filter(_is_worth_probing, needs)
         self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
-        #: False if the search only looks for words.
-        self.reads_fields = bool(counted or hit_fields or (term and any(term.conditions())))
-        self._interprets_lines = term is not None or bool(counting.fields)
         self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
         self._matched: set[str] = set()
         self._names: set[str] = set()
         self._numeric_names: set[str] = set()
-        self._topics_of_old_leaders: set[str] = set()
         # Each warning keeps its text while it concerns the same topics, so clients show it once.
         self._unmet: dict[tuple[Need, tuple[str, ...]], str] = {}
 
@@ -115,9 +110,7 @@ class FieldDiagnosis:
         self, topic_name: str, probes: pb.ProbeRequest, response: pb.SearchSpanResponse
     ) -> None:
         """Take the result of a scan."""
-        if not response.scan_version:
-            if is_old_scan(response) and self._interprets_lines:
-                self._topics_of_old_leaders.add(topic_name)
+        if not response.scan_version:  # The chunk was only divided.
             return
         topic = self._topics[topic_name]
         results = response.probes
@@ -137,8 +130,6 @@ class FieldDiagnosis:
         """Update the warnings. ``is_complete`` says that every chunk has been scanned."""
         earlier = self._unmet
         self._unmet = {}
-        if self._topics_of_old_leaders:  # Their hits may have the fields.
-            return
         sampled = {name: topic for name, topic in self._topics.items() if topic.sampled_lines}
         for need, probe in self._probes.items():
             if need.kind != "level" and probe in self._matched:
@@ -199,9 +190,7 @@ class FieldDiagnosis:
     @property
     def warnings(self) -> list[str]:
         """The sentences for ``SearchProgress.warnings``."""
-        if not self._topics_of_old_leaders:
-            return list(self._unmet.values())
-        return [old_scan_warning(_listed(sorted(self._topics_of_old_leaders)))]
+        return list(self._unmet.values())
 
     def _predicate(self, need: Need) -> str:
         name = as_code(quoted_name(need.shown_name))

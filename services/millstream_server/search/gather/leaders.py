@@ -1,10 +1,8 @@
 """Calls the leader of a partition for a search, on this broker or on another."""
 
 import asyncio
-import functools
 import itertools
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -15,7 +13,6 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.gather.position import PartitionRange
-from millstream_server.search.older_versions.messages_0_4 import ask_leader
 
 # After any other error, a new leader or a second attempt may succeed.
 _FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_DENIED})
@@ -141,12 +138,8 @@ class Leaders:
         request.search_id = self._search_id
         if leader == self._routing.node_id:
             return await self._context.local.search_span(request, self._caller)
-        image = self._routing.image
-        method = self._context.stub(image, leader).SearchSpan
-        send = functools.partial(
-            self._forward, leader, method, timeout_s=self._context.forward_timeout_ms / 1000
-        )
-        call = ask_leader(send, request, image.metadata_version)
+        method = self._context.stub(self._routing.image, leader).SearchSpan
+        call = forward(method, request, self._caller, self._context.forward_timeout_ms / 1000)
         return await unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _ranges_at(
@@ -160,21 +153,10 @@ class Leaders:
                 response = await self._context.local.get_log_ranges(request, self._caller)
             else:
                 method = self._context.stub(self._routing.image, leader).GetLogRanges
-                response = await self._forward(leader, method, request, _RANGES_TIMEOUT_S)
+                response = await forward(method, request, self._caller, _RANGES_TIMEOUT_S)
         except ServiceError as error:
             return dict.fromkeys(ranges, _failed(error))
         return dict(zip(ranges, response.ranges, strict=True))
-
-    async def _forward[Response](
-        self,
-        leader: int,
-        method: Callable[..., Awaitable[Response]],
-        request: Any,
-        timeout_s: float,
-    ) -> Response:
-        """Call a leader. Raises ServiceError, which is UNSUPPORTED if the leader is too old."""
-        message = f"node {leader} must be upgraded before its partitions can be searched"
-        return await forward(method, request, self._caller, timeout_s, if_unimplemented=message)
 
     def _leader(self, partition: PartitionRange) -> int:
         topic = self._routing.image.topics.get(partition.topic_id)

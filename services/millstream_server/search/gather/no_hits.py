@@ -65,7 +65,7 @@ class NoHitsDiagnosis:
         if response.hits or response.counts.groups or response.has_matches:
             self._causes = []
             self.hints = []
-        elif response.scan_version or response.worker_us:  # Otherwise, the chunk was only divided.
+        elif response.scan_version:  # Otherwise, the chunk was only divided.
             self._scans += 1
             self._bytes += response.searched_bytes
             self._matched.update(response.probes.matched)

@@ -151,8 +151,9 @@ class SearchPosition:
         self.until_ms = until_ms
         self.began_ms = began_ms
         self.following = False
-        #: Hits of one millisecond are sorted by their own times. Version 0.3.0 cannot do that.
-        self.sort_by_nanos = False
+        #: Hits of one millisecond are sorted by their own times. False only for a cursor that a
+        #: client has kept from version 0.3.0, whose search must continue in the same order.
+        self.sort_by_nanos = True
         #: Sorted by topic and partition.
         self.ranges: list[PartitionRange] = []
         #: The ranges that the caller may no longer read, with the denials. They are not searched,

@@ -13,7 +13,6 @@ from itertools import filterfalse
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import FINE_ORDER_VERSION, SCHEMAS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.topic_scope import Scope
@@ -33,13 +32,7 @@ from millstream_server.search.gather.position import PartitionRange, SearchPosit
 from millstream_server.search.gather.scan_window import ScanWindow
 from millstream_server.search.gather.sealing_note import SealingNote
 from millstream_server.search.language.foreign_syntax import Hint
-from millstream_server.search.language.parser import has_exact_terms, split_positions
-from millstream_server.search.older_versions.fields_0_5 import (
-    OLDER_FIELDS_WARNING,
-    has_older_fields,
-    uses_derived_labels,
-)
-from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
+from millstream_server.search.language.parser import split_positions
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.counts.merge import CountTotals
 from millstream_server.search.results.hits import HitSelection
@@ -98,25 +91,12 @@ class Search:
         self._logql = logql
         self._positions, query = split_positions(request.query)
         self._parsers_of = self._current_parsers()
-        if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
-            position.sort_by_nanos = (
-                logql is not None or context.routing.image.metadata_version >= FINE_ORDER_VERSION
-            )
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
-        self._totals = CountTotals(
-            request.count,
-            context.memory_bytes,
-            may_pair=context.routing.image.metadata_version >= SCHEMAS_VERSION,
-        )
+        self._totals = CountTotals(request.count, context.memory_bytes)
         self._result_warnings: list[str] = []
         self._versions = VersionWatch(context.versions, uses)
         own_kind = self._totals if request.HasField("count") else HitSelection(request)
         self._aggregation: Aggregation = aggregation or own_kind
-        self._needs_new_leaders = (
-            aggregation is not None
-            or bool(request.count.statistics)
-            or has_exact_terms(request.query)
-        )
         self._diagnosis = FieldDiagnosis(request.query, request.count, request.fields)
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHitsDiagnosis("" if request.cursor else query)
@@ -370,17 +350,8 @@ class Search:
             self._diagnosis.ask(partition.topic, request.probes)
             self._no_hits.ask(request.probes)
         response = await self._leaders.search_chunk(partition, request)
-        if self._needs_new_leaders:
-            reject_old_scan(response)
         self._diagnosis.take(partition.topic, request.probes, response)
         self._no_hits.take(response)
-        if has_older_fields(response) and OLDER_FIELDS_WARNING not in self._result_warnings:
-            lists_fields = request.WhichOneof("kind") in ("fields", "signatures")
-            if lists_fields or self._diagnosis.reads_fields or uses_derived_labels(request):
-                self._result_warnings.append(OLDER_FIELDS_WARNING)
-        if request.hits.interpret and not request.hits.skips_spans:
-            for _ in interpret_hits(response.hits):
-                await asyncio.sleep(0)
         return response
 
     async def _take_result(

@@ -19,7 +19,6 @@ In a value without quotes, ``*`` is a wildcard, except in a regular expression o
 A list and a piece of JSON can also be text from a line, so they find that text as well.
 An extraction selects no lines, and defines its fields for the whole query.
 Conditions on ``positions`` combine freely with one another, but only by AND with anything else.
-Every earlier version rejects ``=<``, so no node gives the terms with this sign another meaning.
 """
 
 import operator
@@ -144,7 +143,7 @@ def names_positions(text: str) -> bool:
 
 def quote_positions(text: str) -> str:
     """Return a search in which the names of positions are a line's own fields, as they are in a
-    policy and were in version 0.6.0. An invalid query is returned as it is."""
+    policy and in a rule that 0.6.0 has stored. An invalid query is returned as it is."""
     if not _POSITION_NAME.search(text):
         return text
     parser = _Parser(text, reads_positions=False)
@@ -247,29 +246,6 @@ def with_condition(text: str, condition: str) -> str:
     return combined
 
 
-def has_exact_terms(text: str) -> bool:
-    """True if a query has ``@pattern`` or ``===``. Version 0.3.0 accepts both, with another
-    meaning. Raises QueryError."""
-    parser = _Parser(text)
-    parser.parse()
-    return parser.has_exact_terms
-
-
-def has_secret_terms(text: str) -> bool:
-    """True if a query has a term such as ``secret=<email>``. Raises QueryError."""
-    parser = _Parser(text)
-    parser.parse()
-    return parser.has_secret_terms
-
-
-def has_paired_terms(text: str) -> bool:
-    """True if a query has the term ``paired``. Raises QueryError."""
-    parser = _Parser(text)
-    if _PAIRED_START.search(text):
-        parser.parse()
-    return parser.has_paired_terms
-
-
 def has_blank_value(text: str) -> bool:
     """True if a term's text, value or expression has only whitespace or wildcards. ``field=*`` is
     not such a term. Raises QueryError."""
@@ -320,9 +296,6 @@ class _Parser:
         self._negations = 0
         self.has_negations = False
         self.has_negated_fields = False
-        self.has_exact_terms = False
-        self.has_secret_terms = False
-        self.has_paired_terms = False
         self.has_blank_value = False
         self.hints: list[foreign_syntax.Hint] = []
         #: For each side of the outermost OR, its terms with their texts.
@@ -614,7 +587,6 @@ class _Parser:
             )
         if keyword == REGEX_KEYWORD:
             self._count_pattern(text, start)
-        self.has_secret_terms = True
         try:
             return HasSecret(keyword, text)
         except ValueError as error:
@@ -637,7 +609,6 @@ class _Parser:
                 start,
             )
         self._count_terms(len(parts) - 1, start)
-        self.has_exact_terms = self.has_paired_terms = True
         self.has_blank_value |= any(term.accepts_label("", is_exact=False) for term in terms)
         return Paired(terms, measured)
 
@@ -690,7 +661,6 @@ class _Parser:
         if self._next() in ("", ")", "AND", "OR", "NOT"):
             raise QueryError(f"a value is missing after {sign}", self._at)
         if sign == "===":
-            self.has_exact_terms = True
             return self._placed(InGroup(field, "*".join(self._pieces())))
         if sign in _COMPARISONS:
             return self._placed(self._comparison(field, _COMPARISONS[sign]))
@@ -708,7 +678,6 @@ class _Parser:
         # Only a broker that receives this term needs to compile the expressions that generalize.
         from millstream_server.search.terms.templates import HasTemplate, InPatternGroup
 
-        self.has_exact_terms = True
         start = self._at
         is_negated = sign == "!="
         self._negations += is_negated

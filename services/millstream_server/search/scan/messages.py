@@ -10,7 +10,7 @@ from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, Parse
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.terms.mentions import Mentions
 
-#: The value of ``SearchSpanResponse.scan_version``. It also identifies the parser.
+#: The value of ``SearchSpanResponse.scan_version``. A broker of 0.7.0 compares it with its own.
 SCAN_VERSION = 1 + PARSER_VERSION
 #: The number of offsets in each of ``UnreadableRecords.bitmaps``.
 BITMAP_OFFSETS = 4096

@@ -63,8 +63,8 @@ class DistinctValues(Struct, array_like=True, gc=False):
 
 
 def _with_hashes(registers: bytes, hashes: Iterable[int]) -> bytes:
-    """Return the registers after adding values. Version 0.4.0 hashes each hash again, with SHA-1 of
-    its MessagePack, so every later version must do the same."""
+    """Return the registers after adding values. Each hash is hashed again, with SHA-1 of its
+    MessagePack. That must not change, because the registers of two releases are merged."""
     updated = bytearray(registers or _REGISTERS)
     for encoded in map(msgpack.encode, hashes):
         bits = int.from_bytes(sha1(encoded, usedforsecurity=False).digest()[:8], "big")

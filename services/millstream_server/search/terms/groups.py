@@ -48,7 +48,7 @@ def has_exact_values(field: LineField, line: ParsedLine) -> bool:
 
 def counted_label(text: str, is_exact: bool | None) -> str:
     """Return the label for an own text, before any abbreviation. ``is_exact`` is the result of
-    ``has_exact_values``, or None for the groups of version 0.6.0."""
+    ``has_exact_values``, or None to merge the spellings of every value."""
     if is_exact is None or (is_json_number(text) and has_other_notation(text)):
         return counted_text(text)
     is_marked = is_exact or has_other_notation(text) or text.startswith(EXACT_MARK)
@@ -64,7 +64,8 @@ def event_label(text: str | None) -> str:
 
 
 def labeller_for(field: LineField, line: ParsedLine, *, is_exact: bool) -> Labeller:
-    """Return the rule for a field of a line. Without ``is_exact``, it is that of version 0.6.0."""
+    """Return the rule for a field of a line. Without ``is_exact``, no label has the mark of
+    ``exact``."""
     if is_exact and line.is_event:
         return event_label
     exactness = has_exact_values(field, line) if is_exact else None

@@ -63,7 +63,7 @@ class InGroup(OwnValueTerm):
             regex = f"{pattern_of_equals(normalized(label)).regex}|…|^null$|^-0[.]0+$"
             kernel = TextPattern(regex, is_for_folded=True, is_exact=False)
         super().__init__(field, TextTest(self._accepts, kernel))
-        if kernel:  # A negation in an erasure or a drop spares every notation, as in 0.5.0.
+        if kernel:  # A negation in an erasure or a drop spares every notation.
             self._in_any_text = Equals(field, label)
         self._needs_type = CellTest(TextTest(self._depends_on_type, kernel), is_for_value=True)
 

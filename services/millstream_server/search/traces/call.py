@@ -6,7 +6,6 @@ from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_traces_pb2 import GetTraceRequest
-from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.derived_fields.fields import DURATION
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
@@ -78,7 +77,7 @@ async def _collect(
         since=request.since,
         until=request.until,
         interpret=True,
-        fields=[DURATION] if searches.metadata_version >= FIELDS_VERSION else [],
+        fields=[DURATION],
     )
     async with aclosing(_search(searches, search, caller, tree)) as states:
         async for progress in states:

@@ -51,8 +51,7 @@ def query_for(wanted_id: str) -> str:
 
 
 def _terms_for_spellings(trace_id: str) -> Iterator[str]:
-    """Yield terms for a trace id as OTLP, Zipkin, Jaeger and Datadog write it. Leaders of version
-    0.6.0 find only the spelling that a term names."""
+    """Yield terms for a trace id as OTLP, Zipkin, Jaeger and Datadog write it."""
     shortest = shortest_spelling(trace_id)
     zipkin = shortest.zfill(_DIGITS_OF_64_BITS) if len(shortest) <= _DIGITS_OF_64_BITS else trace_id
     # As a word, a padded counter would also find the id of a span.

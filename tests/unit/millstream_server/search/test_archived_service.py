@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from millstream.v1 import search_service_pb2_grpc as pb_grpc
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
-from millstream_metadata.metadata_version import TRACES_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -282,7 +282,7 @@ async def test_alerts_find_long_spans_in_both_tiers_and_skip_them_by_their_appen
         span = span_line(start_ms, 3 * hour_ms).encode()
         await tiers.add_segment(lines(*[span] * 10, time_ms=start_ms))
     await tiers.evict_before(20)
-    tiers.metadata.change(replace(tiers.metadata.image, metadata_version=TRACES_VERSION))
+    tiers.metadata.change(replace(tiers.metadata.image, metadata_version=LATEST_VERSION))
     log_topics = LogTopics(trace_patterns=("logs",))
     context = replace(tiers.leader.app.search.context, log_topics=log_topics)
     query = StandingQuery(topics=("logs",), query="level=error", window_ms=1000, step_ms=1000)

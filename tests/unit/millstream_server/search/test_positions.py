@@ -2,22 +2,17 @@
 
 import json
 from random import Random
-from types import SimpleNamespace
 
-import grpc
 import pytest
 from msgspec.structs import replace
 
-from millstream import UnsupportedError
-from millstream._admin.quorum import check_positions
-from millstream._search.state import SearchState
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.alert_service_pb2 import ALERT_KIND_THRESHOLD, AlertRule
 from millstream.v1.erasure_service_pb2 import PlanErasureRequest
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream.v1.policy_service_pb2 import Policy
-from millstream_metadata.metadata_version import FIELDS_VERSION, LATEST_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.decisions.erased_groups import MatchingGroups
 from millstream_server.alerts.decisions.rule import rule_of
@@ -90,7 +85,7 @@ async def test_a_search_reads_and_returns_exactly_the_named_positions(seed):
     assert sum(group.count for group in counted.counts) == len(expected)
     assert not counted.progress.warnings
     for request, _ in cluster.scans:
-        assert "@" not in request.query  # A leader of version 0.6.0 would misread it.
+        assert "@" not in request.query  # The gathering broker applies positions.
         offsets = range(request.start_offset, request.end_offset)
         assert named.issuperset((request.partition, offset) for offset in offsets)
 
@@ -175,22 +170,9 @@ def test_an_erasure_of_a_position_keeps_the_groups_of_alerts():
     assert not groups._has_erased_example("ann, bob")
 
 
-async def test_the_sdk_does_not_let_an_older_broker_misread_positions():
-    state = SearchState(pb.SearchRequest(query="a NOT @offset=3"), allow_partial=False)
-    with pytest.raises(UnsupportedError):
-        state.check_supported(pb.SearchResponse(progress={"supports_duration": True}))
-
-    async def describe_quorum(*_):
-        return SimpleNamespace(metadata_version=FIELDS_VERSION)
-
-    await check_positions(describe_quorum, ['"@offset"=3 "@partition=1"'])
-    with pytest.raises(UnsupportedError, match=r"newer than version 0\.6\.0"):
-        await check_positions(describe_quorum, ["@partition in (1, 2)"])
-
-
 @pytest.mark.slow
 async def test_a_broker_finds_follows_and_erases_by_position(start_broker, metadata):
-    metadata.change(replace(metadata.image, metadata_version=FIELDS_VERSION))
+    metadata.change(replace(metadata.image, metadata_version=LATEST_VERSION))
     node = await start_broker(config=SMALL)
     await node.lead("logs", **KEPT)
     await publish(node, lines(*(b"order %d" % number for number in range(10))))
@@ -208,9 +190,6 @@ async def test_a_broker_finds_follows_and_erases_by_position(start_broker, metad
         responses = ErasureServiceStub(node.channel).PlanErasure(request, timeout=LIMIT_S)
         return sum([response async for response in responses][-1].plan.record_counts.values())
 
-    with pytest.raises(grpc.RpcError, match="@partition, @offset and @record"):
-        await erased_count("@offset=3")
-    metadata.change(replace(metadata.image, metadata_version=LATEST_VERSION))
     pieces = [[(SPLIT_HEADER, b"0123456789abcdef")]] * 2
     await publish(node, [(*lines(b"piece")[0][:4], headers) for headers in pieces])
     expected = {

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
-from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.search.gather import leaders
 from millstream_server.search.tasks import run_task
@@ -47,7 +47,7 @@ def worker(monkeypatch):
 @pytest.fixture
 def start(start_broker, metadata, worker):
     async def with_sealed_lines(**settings):
-        metadata.change(replace(metadata.image, metadata_version=SEALING_VERSION))
+        metadata.change(replace(metadata.image, metadata_version=LATEST_VERSION))
         node = await start_broker(config=with_config(**SETTINGS, **settings))
         await node.lead("logs", seal_enable="true", retention_ms="-1")
         await add_segment(node)

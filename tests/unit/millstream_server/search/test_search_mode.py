@@ -6,12 +6,9 @@ from random import Random
 
 import pytest
 
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
-from millstream_protocol.errors import ServiceError
 from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.odd_lines import FIELDS, Records, odd_lines, odd_query
 from tests.fakes.parsed_lines import ParsedRecords, batches_of
@@ -87,13 +84,3 @@ async def test_a_statistic_can_read_the_levels_of_logs_as_they_are_written(copie
     for log in (UnsealedLog(batches), SealedLog(tmp_path, batches)):
         [count] = (await log.search(count={"statistics": ["avg(@written.level)"]})).counts
         assert count.statistics[0].value == 52
-
-
-@pytest.mark.parametrize(
-    "search", [("@key.id=7", []), ("", ["@written.level"]), ("", [], ["sum(@key.n)"])]
-)
-def test_prefixed_fields_are_rejected_while_a_leader_may_not_know_them(search):
-    check_derived_fields(SCHEMAS_VERSION, *search)
-    check_derived_fields(SCHEMAS_VERSION - 1, "key.id=7", ["level"], ["avg(level)"])
-    with pytest.raises(ServiceError, match="need metadata version 17"):
-        check_derived_fields(SCHEMAS_VERSION - 1, *search)

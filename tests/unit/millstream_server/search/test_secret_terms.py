@@ -5,8 +5,6 @@ from random import Random
 import numpy as np
 import pytest
 
-from millstream_metadata.metadata_version import POLICIES_VERSION
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
@@ -14,7 +12,6 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.search.language.erasure_query import ErasureQuery, has_vacuous_term
 from millstream_server.search.language.parser import QueryError, parse_query
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.scan.filtering.decisions import decide_lines
 from millstream_server.search.terms.secrets import query_of_mask
 from tests.masked_records import PlainRecord, columns_of, masked_records
@@ -93,13 +90,3 @@ def test_the_secret_is_highlighted():
 def test_an_invalid_term_is_rejected(query, message):
     with pytest.raises(QueryError, match=message):
         parse_query(query)
-
-
-def test_the_terms_are_rejected_while_some_node_may_not_know_them():
-    check_derived_fields(POLICIES_VERSION, "NOT secret=<email>", [])
-    check_derived_fields(POLICIES_VERSION - 1, 'secret=email "secret=<email>"', [])
-
-    with pytest.raises(ServiceError, match="need metadata version 12") as raised:
-        check_derived_fields(POLICIES_VERSION - 1, "NOT secret=<email>", [])
-
-    assert raised.value.reason == Reason.UNSUPPORTED

@@ -18,12 +18,12 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream.v1 import search_service_pb2_grpc as pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2 as leader_pb
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as leader_grpc
+from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.server_call import ServerCall
 from millstream_server.search.gather.leaders import Leaders
-from millstream_server.search.older_versions.leaders_0_3 import interpret_hits
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.cluster.process_status import own_workers
@@ -501,22 +501,6 @@ async def test_a_tail_with_a_limit_reports_that_earlier_lines_are_left_out(node,
     responses.cancel()
 
 
-async def test_a_leader_without_the_search_service_is_reported_as_too_old(
-    start_broker, monkeypatch
-):
-    first, _ = [await start_broker(number, config=SMALL) for number in (1, 2)]
-    first.metadata.create_topic("logs", [2], {})
-
-    def stub_of_unknown_methods(channel):
-        method = channel.unary_unary("/unknown.Service/Method", lambda _: b"", bytes)
-        return SimpleNamespace(GetLogRanges=method, SearchSpan=method)
-
-    monkeypatch.setattr(leader_grpc, "PartitionSearchServiceStub", stub_of_unknown_methods)
-    [failure] = (await search(first))[1].progress.failures
-    assert failure.error == errors_pb2.ERROR_REASON_UNSUPPORTED
-    assert "node 2 must be upgraded" in failure.message
-
-
 async def test_a_cursor_that_no_search_wrote_is_rejected(node):
     await node.lead("logs")
     _, last = await search(node)
@@ -541,16 +525,19 @@ async def test_a_segment_whose_timestamps_cannot_be_loaded_is_scanned(node, monk
     assert len((await search(node, since=str(NOW_MS)))[0]) == 200
 
 
+async def test_a_leader_does_not_take_a_kind_of_a_later_release_for_hits(node):
+    with pytest.raises(grpc.RpcError, match="must be upgraded"):
+        await leader_grpc.PartitionSearchServiceStub(node.channel).SearchSpan(SearchSpanRequest())
+
+
 @pytest.mark.sampled
 @pytest.mark.parametrize("text", [False, True])
-async def test_hits_from_an_old_leader_get_the_same_fields_as_other_hits(node, text):
+async def test_only_interpreted_hits_have_fields_and_their_levels_match_a_count(node, text):
     node.metadata.create_topic("logs", [1], {"retention.ms": "-1"})
     await publish(node, random_records(Random(1), range(200)))
     interpreted, _ = await search(node, interpret=True, text=text)
     bare, _ = await search(node, text=text)
     assert not any(hit.HasField("line") for hit in bare)
-    list(interpret_hits(bare))
-    assert bare == interpreted
     counted = [response async for response in call(node, count={"fields": ["level"]})]
     counts = {group.values[0]: group.count for response in counted for group in response.counts}
     assert counts == Counter(hit.line.standard_level or hit.line.level for hit in interpreted)

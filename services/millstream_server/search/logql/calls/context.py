@@ -21,8 +21,8 @@ class QueryContext(Struct, frozen=True):
     #: The searches add a sentence for each policy that may have removed their lines. Unlike a
     #: failed partition, such a policy does not make a metric query fail.
     policy_notes: list[str] = field(default_factory=list)
-    #: The searches add a warning if leaders of an earlier version have read fields for them, if
-    #: records could not be decoded, or if the query misreads some versions of a schema.
+    #: The searches add a warning if records could not be decoded, or if the query misreads some
+    #: versions of a schema.
     scan_notes: set[str] = field(default_factory=set)
     #: The selectors for which the query has found lines.
     matched_selectors: set[tuple[Matcher, ...]] = field(default_factory=set)

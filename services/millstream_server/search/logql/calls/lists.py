@@ -12,7 +12,6 @@ from itertools import islice
 
 import msgspec
 
-from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.search.logql.calls.context import QueryContext
@@ -68,7 +67,6 @@ async def label_cardinalities(
 ) -> tuple[Counter[str], list[str]]:
     """Return the number of values that each label has in the selected streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_PAIR)
-    check_drilldown_allowed(context.searches.metadata_version)
     totals, warnings = await listed(context, listing, [selector], times_ns)
     return Counter(await _sorted(totals.items, lambda pair: pair.partition("=")[0])), warnings
 

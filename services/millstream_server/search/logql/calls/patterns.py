@@ -2,7 +2,6 @@
 
 import asyncio
 
-from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import covering_ms, run_aggregation
@@ -14,7 +13,6 @@ async def list_line_patterns(
     context: QueryContext, selector: LogQuery, times_ns: range, step_ns: int
 ) -> tuple[list[LokiPattern], list[str]]:
     """Return the patterns of all selected lines, and warnings. Raises ServiceError."""
-    check_drilldown_allowed(context.searches.metadata_version)
     times_ms = covering_ms(times_ns)
     listing = LokiPatternListing(times_ms, step_ns // NANOS_PER_MS, context.searches.memory_bytes)
     failures = await run_aggregation(context, selector, times_ms, listing)

@@ -4,7 +4,6 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as pb
-from millstream_protocol.errors import Reason
 from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
@@ -19,13 +18,11 @@ from millstream_server.search.logql.rewrites.tenant_label import (
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.selections import Selection
 from millstream_server.search.logql.syntax.tree import LogQuery
-from millstream_server.search.older_versions.fields_0_5 import OLDER_FIELDS_WARNING
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.unreadable import is_unreadable_warning
 from millstream_server.search.schema_versions.advice import is_version_warning
 
 _FAILURES_MAX = 10
-_OLD_LEADER = "its leader may need an upgrade to run this LogQL: "
 
 
 def scan_filter_of(query: LogQuery) -> str:
@@ -92,8 +89,6 @@ async def search(
             for policy in response.progress.removing_policies:
                 if policy.description not in context.policy_notes:
                     context.policy_notes.append(policy.description)
-            if OLDER_FIELDS_WARNING in response.progress.warnings:
-                context.scan_notes.add(OLDER_FIELDS_WARNING)
             yield response
 
 
@@ -123,7 +118,6 @@ def failures_in(progress: pb.SearchProgress) -> list[str]:
     """Describe the partitions that could not be searched completely."""
     sentences = [
         f"Partition {failure.topic}:{failure.partition} could not be searched completely: "
-        f"{_OLD_LEADER if failure.error == Reason.INVALID_REQUEST.number else ''}"
         f"{failure.message.removesuffix('.')}."
         for failure in progress.failures[:_FAILURES_MAX]
     ]

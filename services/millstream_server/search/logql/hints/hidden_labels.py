@@ -1,8 +1,8 @@
 """Warns if a query uses a label that Millstream has added, and the lines have their own.
 
 A stream with ``hostname="vm1"`` also gets ``host="vm1"``. If its lines are JSON with the requested
-site in ``host``, then ``| json`` must call that field ``host_extracted``. Release 0.4.0 did so, and
-``sum by (host)`` cannot change its meaning.
+site in ``host``, then ``| json`` must call that field ``host_extracted``. ``sum by (host)``
+then groups by the added label.
 """
 
 from collections.abc import Callable, Iterator, Sequence

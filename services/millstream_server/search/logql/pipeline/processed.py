@@ -66,7 +66,7 @@ class ProcessedLine:
 
     def capture(self, name: str, value: str) -> None:
         """Like ``extract``, but replace a label that only Millstream adds. ``json`` and ``logfmt``
-        cannot do so, because queries of release 0.4.0 use such a label after them."""
+        cannot do so, because queries use such a label after them."""
         if name in MILLSTREAM_LABELS and is_added_label(name, self.headers):
             self.stream.pop(name, None)
         self.extract(name, value)

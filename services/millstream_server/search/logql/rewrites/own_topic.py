@@ -1,9 +1,9 @@
 """Lets a line's own field ``topic`` replace the label that Millstream adds.
 
-After ``| json``, release 0.4.0 kept the added label and called the field ``topic_extracted``, and
-its queries keep that meaning. A query that extracts ``topic`` by name, or inserts it in a template
-after a parser, can only mean the field. Such a parser is followed by
-``| label_format topic=topic_extracted``, unless the query knows the longer name.
+After ``| json``, the added label remains, and the field is called ``topic_extracted``. A query that
+extracts ``topic`` by name, or inserts it in a template after a parser, can only mean the field.
+Such a parser is followed by ``| label_format topic=topic_extracted``, unless the query knows the
+longer name.
 """
 
 from millstream_server.logs.fields.loki.streams import EXTRACTED, TOPIC

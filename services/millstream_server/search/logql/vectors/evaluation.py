@@ -29,7 +29,6 @@ from millstream_server.search.logql.vectors.aggregations import (
 )
 from millstream_server.search.logql.vectors.operators import combine, combine_scalars
 from millstream_server.search.logql.vectors.relabeling import replace_label
-from millstream_server.search.older_versions.logql_0_4 import scanned_query_of
 from millstream_server.search.results.samples.merge import SampleTotals
 
 #: The labels that the enclosing ``by`` and ``on`` clauses name, or that ``label_replace`` reads.
@@ -137,9 +136,10 @@ async def _range_samples(
         return matrix
     for_workers = replace(node, query=without_tenant_matchers(context, node.query))
     totals = SampleTotals(for_workers, times_ns, summed, outer)
-    query = scanned_query_of(node)
     [selection] = selections_in(node, frozenset(outer))
-    failures = await run_aggregation(context, query, totals.windows.times_ms, totals, selection)
+    failures = await run_aggregation(
+        context, node.query, totals.windows.times_ms, totals, selection
+    )
     if failures:
         raise ServiceError(
             Reason.UNAVAILABLE,

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from msgspec import json
 
-from millstream_metadata.metadata_version import check_drilldown_allowed
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.search.logql.calls import lists
@@ -46,7 +45,6 @@ async def total_volumes(
 ) -> tuple[Matrix, list[str]]:
     """Return the largest series with one sample each, at the end of the time range, and warnings.
     The summaries of streams suffice for this. Raises ServiceError."""
-    check_drilldown_allowed(context.searches.metadata_version)
     by_tenant = context.has_tenant_label and TENANT_ID in query.kept_labels
     listing = pb.StreamListing(
         item=pb.STREAM_ITEM_LABEL_NAME if query.by_label_name else pb.STREAM_ITEM_SERIES,

@@ -40,6 +40,8 @@ def _counting_of(encoded: bytes, query: str) -> SearchCounting:
 class CountCollector(GroupCollector):
     """Fills a ``GroupCounter`` until its groups or their statistics reach a limit."""
 
+    is_exact = True
+
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
         self.counting = counting = _counting_of(
@@ -60,10 +62,7 @@ class CountCollector(GroupCollector):
         plan = plan_for(*counting.statistics)
         width = len(fields) + len(plan.inputs)
         limits = LineLimits(GROUPS_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)
-        self.is_exact = request.accepts_exact_labels
-        self._counter = GroupCounter(
-            fields, plan, limits, request.counts.series, is_exact=self.is_exact, term=term
-        )
+        self._counter = GroupCounter(fields, plan, limits, request.counts.series, term=term)
         self.needs_lines = width > 0
 
     def add(

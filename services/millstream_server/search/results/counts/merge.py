@@ -32,7 +32,7 @@ from millstream_server.search.results.counts.steps import (
     sorted_in_steps,
 )
 from millstream_server.search.results.counts.table import WHOLE_RANGE, GroupTable
-from millstream_server.search.scan.counting.bulk import add_counts, padded_numbers
+from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.names import in_words
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
@@ -59,12 +59,8 @@ _RANKED_COUNTS_FACTOR = 3
 class CountTotals:
     """The ``Aggregation`` of a count."""
 
-    def __init__(
-        self, counting: pb.SearchCounting, memory_bytes: int, *, may_pair: bool = True
-    ) -> None:
-        """``may_pair`` is False while some node may not know the term ``paired``."""
+    def __init__(self, counting: pb.SearchCounting, memory_bytes: int) -> None:
         self._counting = counting
-        self._may_pair = may_pair
         self._top = counting.top or _CUT_SERIES
         self._fields = [LineField(name) for name in counting.fields]
         self._plan = plan_for(*counting.statistics)
@@ -79,7 +75,6 @@ class CountTotals:
         self._favourites: set[str] = set()
         # The series of the second scan with their highest possible scores, best first.
         self._candidates: dict[str, float] = {}
-        self._has_padded_numbers = False
         self._has_overlaps = False
         self._omitted_max = NO_SCORE
         self._total_series: int | None = None
@@ -93,8 +88,7 @@ class CountTotals:
         request.accepts_exact_labels = True
         asked = request.counts
         asked.counting.CopyFrom(self._counting)
-        if not self._has_padded_numbers:  # A leader of 0.5.0 has other names for such series.
-            asked.series.extend(self._candidates)
+        asked.series.extend(self._candidates)
         asked.groups_max = (
             _LABELS_PER_SCAN // len(self._fields) if self._fields else _BUCKETS_PER_SCAN
         )
@@ -129,7 +123,6 @@ class CountTotals:
         return self._ranking is None or bool(self._favourites)
 
     def _add_groups(self, groups: ScannedGroups) -> Steps[None]:
-        self._has_padded_numbers |= any(padded_numbers(list(set(own))) for own in groups.spellings)
         if not self._candidates:
             self.counted_hits += sum(groups.counts)
         if self._ranking is not None:
@@ -265,7 +258,7 @@ class CountTotals:
 
     def _joined(self, terms: list[str], labels: Sequence[str]) -> str:
         """Pairing makes a difference only for a line that belongs to several groups."""
-        if not (self._has_overlaps and self._may_pair):
+        if not self._has_overlaps:
             return " ".join(terms)
         return paired_condition(self._counting.fields, terms, labels, self._plan.fields)
 

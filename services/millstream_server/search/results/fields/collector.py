@@ -137,7 +137,6 @@ class FieldCollector(PortionCollector):
         self._topic = request.topic
         self._asked = request.fields.listing
         self._with_prefixes = request.fields.with_prefixes
-        self._accepts_exact_labels = request.accepts_exact_labels
         extractions = extractions_in(request.query)
         self._derived = {
             name: field
@@ -154,7 +153,7 @@ class FieldCollector(PortionCollector):
         """Take the nearest of the rows that match, or all of them if tally blocks describe any."""
         stored = [] if self._derived or self._with_prefixes else rows.block.tallied(rows.rows)
         stored = list(filter(self._suffices, stored))
-        if stored and self._accepts_exact_labels and rows.is_event is not None:
+        if stored and rows.is_event is not None:
             stored = list(_with_exact_values(stored, rows.rows[rows.is_event]))
         if not stored:
             return super().add_rows(rows)
@@ -182,7 +181,7 @@ class FieldCollector(PortionCollector):
             listed.counts.update(listed.prefixed)
             names = self._chosen_names(listed.counts)
         with_values = self._asked.top > 0
-        is_exact = lines.raw.is_event if self._accepts_exact_labels else None
+        is_exact = lines.raw.is_event
         for name, counts in derived_values(
             lines, self._derived.values(), lambda: portion.keys, is_exact
         ).items():

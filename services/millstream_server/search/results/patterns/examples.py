@@ -22,7 +22,6 @@ class DeferredExamples:
         # The id and the parsers of each topic.
         self._topics: dict[str, tuple[bytes, bytes]] = {}
         self._for_problems = False
-        self._accepts_folders = False
         # By topic, partition and offset.
         self._wanted: set[tuple[str, int, int]] = set()
         self._found: dict[tuple[str, int, int], SignatureTally] = {}
@@ -31,7 +30,6 @@ class DeferredExamples:
         """Allow a scan to defer its examples."""
         request.signatures.may_defer_examples = True
         self._for_problems = request.signatures.for_problems
-        self._accepts_folders = request.signatures.accepts_folders
         self._topics[request.topic] = request.topic_id, request.parsers
 
     def want(self, tallies: Iterable[SignatureTally]) -> None:
@@ -46,7 +44,7 @@ class DeferredExamples:
                 topic=topic, topic_id=topic_id, partition=partition, parsers=parsers
             )
             request.signatures.for_problems = self._for_problems
-            request.signatures.accepts_folders = self._accepts_folders
+            request.signatures.accepts_folders = True
             self._plan(request, offsets)
 
     def add(self, request: pb.SearchSpanRequest, response: pb.SearchSpanResponse) -> None:

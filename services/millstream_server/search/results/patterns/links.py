@@ -104,16 +104,12 @@ class TraceLinks:
         self._sources: dict[_Source, int] = {}
         self._buckets = [array("q") for _ in range(_BUCKETS)]
         self._untraced = _UntracedExceptions()
-        #: The errors that are loose for lack of memory, and because an older leader has read them.
+        #: The errors that are loose for lack of memory.
         self.cut_lines = 0
-        self.older_lines = 0
 
     def add(self, signature: Signature, count: pb.SignatureCount) -> Steps[SignatureTally]:
         """Keep the lines of a count that can be linked. Returns its tally with the loose ones."""
         whole = SignatureTally.from_proto(count)
-        if not count.errors:
-            self.older_lines += whole.count
-            return replace(whole, loose=whole)
         topic, partition = whole.example[:2]
         loose = None
         for run in count.errors:

@@ -54,16 +54,12 @@ class PatternListing:
         now_ms: int,
         memory_bytes: int,
         examples: DeferredExamples | None = None,
-        *,
-        accepts_folders: bool = True,
     ) -> None:
         """The caller must fetch the ``examples`` after ``finish``. Without them, the scans return
-        complete examples, which do not suffice for problems. ``accepts_folders`` must be False
-        while some leader may have version 0.6.0.
+        complete examples, which do not suffice for problems.
 
         Raises ServiceError INVALID_REQUEST."""
         self._examples = examples
-        self._accepts_folders = accepts_folders
         self._request = request
         self._now_ms = now_ms
         #: The search that scans for this listing.
@@ -105,7 +101,7 @@ class PatternListing:
         """Ask a scan for the signatures of its lines."""
         times_ms = self._asked_times(request) or [0]
         request.signatures.interval_ms = interval_for(min(times_ms), max(times_ms))
-        request.signatures.accepts_folders = self._accepts_folders
+        request.signatures.accepts_folders = True
         if self._new_since_ms is not None:
             request.signatures.new_since_ms = self._new_since_ms
         if self._problems:
@@ -194,7 +190,7 @@ class PatternListing:
                 tally = SignatureTally.from_proto(count)
                 self._lines += tally.count
                 yield from self._table.add(signature, tally)
-            elif signature.is_error:  # An older leader also returns the other signatures.
+            else:
                 self._lines += sum(count.counts)
                 yield from self._problems.add(signature, count)
         self.note_lines_at(*times_ms)

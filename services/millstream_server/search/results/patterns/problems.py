@@ -41,7 +41,7 @@ class Problems:
     @property
     def unlinked_lines(self) -> int:
         """The value of ``PatternSummary.unlinked_lines``."""
-        return self._links.cut_lines + self._links.older_lines
+        return self._links.cut_lines
 
     def ask(self, request: SearchSpanRequest) -> None:
         """Ask a scan for its errors."""
@@ -111,15 +111,9 @@ class Problems:
 
     def warnings(self) -> Iterator[str]:
         """Yield the reasons why errors could not be linked."""
-        effect = "A request may count more than once, and a consequence may look like a problem."
         if self._links.cut_lines:
             yield (
                 f"The result was cut: the traces of {counted(self._links.cut_lines, 'error')} did "
-                f"not fit into the broker's memory. {effect} Narrow the query or the time range."
-            )
-        if self._links.older_lines:
-            errors = counted(self._links.older_lines, "error")
-            yield (
-                f"A broker of an earlier version has read {errors} without any trace ID or "
-                f"version. {effect}"
+                "not fit into the broker's memory. A request may count more than once, and a "
+                "consequence may look like a problem. Narrow the query or the time range."
             )

@@ -125,6 +125,7 @@ class QueryCount:
             for field in query.grouped_fields
         ]
         self._by_signature = asked.by_signature
+        # An evaluator of 0.7.0 asks for merged spellings while a rule has groups of 0.6.0.
         self._is_exact = asked.accepts_exact_labels
         self._statistics = query.statistics
         self._plan = plan_for(*self._statistics)
@@ -198,8 +199,7 @@ class QueryCount:
             table = _with_former_patterns(table)
         signatures = _signatures_in_bulk(hits) if self._by_signature else None
         if signatures is not None:
-            asked = signatures if self.asked.accepts_folders else signatures.former()
-            table = _with_signatures(table, asked)
+            table = _with_signatures(table, signatures)
         if self._last_labels is not None:
             own = self._last_labels._replace(codes=self._last_labels.codes[hits.rows])
             table = table._replace(columns={**table.columns, _LAST_NAME: own})
@@ -246,8 +246,7 @@ class QueryCount:
             offset = hits.offsets.item(index)
             last_labels: tuple[str, ...] = ()
             if self._by_signature:
-                signature = shared.signature(offset, line)
-                last_labels = signature if self.asked.accepts_folders else signature.former
+                last_labels = shared.signature(offset, line)
             if self._last_labels is not None:
                 codes, distinct = self._last_labels
                 last_labels += (str(distinct[codes.item(hits.rows.item(index))]),)

@@ -10,7 +10,6 @@ from itertools import compress, count, repeat
 from operator import add, not_
 
 from millstream_server.logs.fields.own_values.value_groups import group_texts
-from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.search.terms.groups import label_for
 from millstream_server.search.terms.values import ABBREVIATION_LENGTH, digest, has_other_notation
 
@@ -26,13 +25,6 @@ def digests_of(texts: Sequence[str]) -> list[str]:
     for index in _outside_ascii(texts):  # These may be abbreviations, or have marks or surrogates.
         digests[index] = digest(texts[index])
     return digests
-
-
-def padded_numbers(texts: Sequence[str]) -> list[int]:
-    """Return the indexes of the numbers such as 2.10, which version 0.5.0 groups differently."""
-    if not _may_have_fractions(texts):
-        return []
-    return [index for index, text in enumerate(texts) if without_padding(text) != text]
 
 
 def other_notations(texts: Sequence[str]) -> list[int]:

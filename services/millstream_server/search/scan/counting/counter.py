@@ -20,7 +20,6 @@ from millstream_server.search.scan.counting.array_filters import ArrayFilters
 from millstream_server.search.scan.counting.bulk import (
     add_counts,
     digests_of,
-    padded_numbers,
     series_names,
 )
 from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
@@ -70,9 +69,8 @@ class GroupCounter:
         is_exact: bool = True,
         term: Term | None = None,
     ) -> None:
-        """If there are any ``series``, the groups of other series only add to ``excluded``. A group
-        such as 2.10 always remains, because a broker of 0.5.0 asks for it as the series of 2.1.
-        Without ``is_exact``, the groups are those of version 0.6.0. ``term`` selected the lines."""
+        """If there are any ``series``, the groups of other series only add to ``excluded``.
+        ``is_exact`` is as in ``labeller_for``. ``term`` selected the lines."""
         self._fields = fields
         self._plan = plan
         self._limits = limits
@@ -117,11 +115,7 @@ class GroupCounter:
             self.overlaps[bucket_ms or 0] += len(shares.groups) - 1
         counted: list[Group] = []
         for values, texts in shares.groups:
-            if (
-                self._series
-                and series_of(values) not in self._series
-                and not padded_numbers(values)
-            ):
+            if self._series and series_of(values) not in self._series:
                 self.excluded[bucket_ms or 0] += 1
                 continue
             group = bucket_ms, values + last_labels
@@ -157,8 +151,6 @@ class GroupCounter:
         columns = list(zip(*map(itemgetter(1), groups), strict=True))
         series = series_names(list(map(digests_of, columns)), len(groups))
         is_wanted = list(map(self._series.__contains__, series))
-        for index in chain.from_iterable(map(padded_numbers, columns)):
-            is_wanted[index] = True
         is_excluded = list(map(not_, is_wanted))
         buckets = list(map(itemgetter(0), compress(groups, is_excluded)))
         counts = compress(groups.values(), is_excluded)

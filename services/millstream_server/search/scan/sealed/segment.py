@@ -573,8 +573,8 @@ class SearchedSegment:
 
     @property
     def _knows_pushes(self) -> bool:
-        """False if a release without Loki's API may have sealed the file. During an upgrade, such
-        a broker can receive pushed lines."""
+        """False if a release without Loki's API may have sealed the file. Such a file can
+        still have pushed lines, which arrived during an upgrade."""
         return self._index is not None and STREAM_SUMMARIES in self._index.section_versions
 
     @contextmanager

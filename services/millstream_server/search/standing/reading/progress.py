@@ -8,11 +8,6 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from millstream_metadata.image import Image, TopicState
-from millstream_metadata.metadata_version import (
-    ALERT_OPTIONS_VERSION,
-    FIELDS_VERSION,
-    FRAME_FOLDERS_VERSION,
-)
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.access import Access
@@ -58,10 +53,6 @@ class StandingProgress:
         self.arrivals: dict[bytes, TopicArrivals] = {}
         #: For the past: the lines that count in some topics, by their ids.
         self.selections: Mapping[bytes, LineSelection] = {}
-        # The leaders of an older release cannot survey.
-        self._may_survey = False
-        self._may_have_older_fields = False
-        self._accepts_folders = False
         self._schema_count = 0
         # The image by which each query's topics were selected.
         self._selected: dict[str, Image] = {}
@@ -103,7 +94,6 @@ class StandingProgress:
             return []
         selection = TopicSelection(image, self._log_topics)
         self._reload_changed_topics(selection)
-        self._reload_after_upgrade(image)
         self._reload_signatures(image)
         self._reload_unreadable(image)
         for name in stale:
@@ -117,7 +107,6 @@ class StandingProgress:
         used = {partition for reader in self._readers() for partition in reader.coverage.cursors}
         self._keep_partitions(used)
         self.arrivals = {key: each for key, each in self.arrivals.items() if key in image.topics}
-        self._may_survey = self.is_live and image.metadata_version >= ALERT_OPTIONS_VERSION
         self._has_removals = False
         return [scan for partition in self.partitions.values() for scan in self.extend(partition)]
 
@@ -149,7 +138,7 @@ class StandingProgress:
         is_read = (
             self.partitions.get((partition.place.topic_id, partition.place.number)) is partition
         )
-        if self._may_survey and is_read:
+        if self.is_live and is_read:
             ask_for_check(scans)
             scans += next_survey(partition, self._oldest_end_ms - _RESURVEYED_MS)
         return scans
@@ -216,24 +205,9 @@ class StandingProgress:
                 partition.has_spans = has_spans
                 self._reset_readers_of(partition)
 
-    def _reload_after_upgrade(self, image: Image) -> None:
-        """Discard the counts that leaders of version 0.5.0 may have given, with their fields."""
-        is_upgraded = image.metadata_version >= FIELDS_VERSION
-        if is_upgraded and self._may_have_older_fields:
-            for name in self.series:
-                self._reset(name)
-        self._may_have_older_fields = not is_upgraded
-
     def _reload_signatures(self, image: Image) -> None:
         """A leader of another version may give a known error another signature, with which it
-        would seem new. That leader therefore counts the baseline again. All leaders do so once
-        they can name the folders of frames."""
-        accepts_folders = image.metadata_version >= FRAME_FOLDERS_VERSION
-        if accepts_folders != self._accepts_folders:
-            self._accepts_folders = accepts_folders
-            for name, series in self.series.items():
-                if series.query.by_signature:
-                    self._reset(name)
+        would seem new. That leader therefore counts the baseline again."""
         for partition in self.partitions.values():
             version = _leader_version(image, partition.place) or partition.leader_version
             if partition.leader_version not in ("", version):
@@ -260,9 +234,7 @@ class StandingProgress:
         ]
         if series.reader is not None and series.reader.coverage.cursors.keys() - partitions:
             series.reset()
-        series.reader = series.reader or QueryReader(
-            series.query, self._oldest_end_ms, accepts_folders=self._accepts_folders
-        )
+        series.reader = series.reader or QueryReader(series.query, self._oldest_end_ms)
         series.problems = gaps
         series.permission_warnings = selection.permission_warnings(
             series.query.topics, series.access

@@ -37,10 +37,9 @@ _TALLIES_PER_STEP = 300
 class QueryReader:
     """Counts cannot be subtracted, so a query gets a new reader if counted records disappear."""
 
-    def __init__(self, query: StandingQuery, oldest_end_ms: int, *, accepts_folders: bool) -> None:
+    def __init__(self, query: StandingQuery, oldest_end_ms: int) -> None:
         """Raises ValueError if the query or its statistic is invalid."""
         self._query = query
-        self._accepts_folders = accepts_folders
         statistics = [query.statistic] if query.statistic else []
         self._plan = StatisticsPlan(statistics) if statistics else None
         self._grid = BucketGrid(query)
@@ -77,7 +76,7 @@ class QueryReader:
             fields=query.fields,
             statistic=query.statistic,
             by_signature=query.by_signature,
-            accepts_folders=query.by_signature and self._accepts_folders,
+            accepts_folders=query.by_signature,
             accepts_exact_labels=not query.merges_spellings,
             tiers=[pb.BucketTier(**tier._asdict()) for tier in tiers],
         )

@@ -10,11 +10,6 @@ from msgspec.structs import astuple, replace
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.older_versions.fields_0_5 import (
-    OLDER_FIELDS_WARNING,
-    has_older_fields,
-)
-from millstream_server.search.older_versions.leaders_0_3 import is_old_scan
 from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.standing.arrivals.ranges import AHEAD, FAR_MS, LATE_MS, LineSelection
 from millstream_server.search.standing.reading.coverage import StandingChunk
@@ -90,12 +85,9 @@ class SharedScan:
         )
 
     def check(self, response: pb.SearchSpanResponse) -> None:
-        """Raise ServiceError if the leader cannot read its archive, or has scanned the chunk as for
-        an ordinary search."""
+        """Raise ServiceError if the leader cannot read its archive."""
         if response.archive_failure:
             raise ServiceError(Reason.UNAVAILABLE, response.archive_failure)
-        if is_old_scan(response):
-            raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to evaluate alerts")
 
     def add(self, response: pb.SearchSpanResponse, now_ms: int) -> Iterator[None]:
         """Add the results to the queries. Yields after each short step."""
@@ -106,7 +98,6 @@ class SharedScan:
         is_deleted = response.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
         loss = "" if is_deleted and not chunk.is_new else response.message
         results = response.standing.results
-        is_older = has_older_fields(response)
         schemas = schemas_in(response.used_schemas)
         for index, reader in enumerate(self.readers):
             reader.note_schemas(place.topic, schemas, last_ms)
@@ -119,8 +110,6 @@ class SharedScan:
             reader.unreadable.add(place.topic, place.number, result.unreadable)
             if (probes := self._probes[index]) is not None:
                 reader.diagnosis.take(place.topic, probes, response)
-            if is_older and reader.diagnosis.reads_fields:
-                reader.warn(OLDER_FIELDS_WARNING, last_ms)
             for warning in result.warnings:
                 reader.warn(warning, last_ms)
             if result.HasField("columns"):

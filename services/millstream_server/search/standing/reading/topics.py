@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from functools import cache
 
 from millstream_metadata.image import Image, TopicState
-from millstream_metadata.metadata_version import TRACES_VERSION
 from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.rpc.access import TOPIC, Access
@@ -25,7 +24,7 @@ class TopicSelection:
         #: Returns the parsers of a topic, given its name.
         self.parsers_of = cache(lambda topic: parsers_for(image, topic, log_topics))
         #: Returns whether the spans of a topic count at their ends, given its name.
-        self.has_spans = cache(self._has_spans)
+        self.has_spans = cache(log_topics.receives_traces)
         self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
 
     def select(
@@ -56,11 +55,6 @@ class TopicSelection:
             return []
         scope = Scope(entries, self._log_topics, access)
         return scope.permission_warnings(self.image, RULE_OWNER)
-
-    def _has_spans(self, topic: str) -> bool:
-        """A leader of version 0.5.0 knows only the timestamps of spans."""
-        is_upgraded = self.image.metadata_version >= TRACES_VERSION
-        return is_upgraded and self._log_topics.receives_traces(topic)
 
 
 def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:

@@ -4,16 +4,15 @@ import pytest
 
 from millstream.v1.alert_service_pb2 import AlertDestination
 from millstream_metadata.catalog import StoredDestination
-from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.serving.destination_validation import check_destination
 
 MAIL = {"recipients": ["ann@example.com"], "sender": "alerts@example.com"}
 
 
-def check(kind, url, version=LATEST_VERSION, **settings):
+def check(kind, url, **settings):
     message = AlertDestination(kind=f"ALERT_DESTINATION_KIND_{kind.upper()}", url=url, **settings)
-    check_destination(StoredDestination.of(message), version)
+    check_destination(StoredDestination.of(message))
 
 
 @pytest.mark.parametrize(
@@ -51,10 +50,3 @@ def test_a_mistake_is_explained_without_the_secrets(kind, url, settings, error):
 @pytest.mark.parametrize("url", ["https://u:p@a.invalid./x?y=1", "http://[::1]:1", "http://a_b"])
 def test_credentials_addresses_and_container_names_are_valid_in_a_url(url):
     check("webhook", url)
-
-
-def test_only_the_kinds_after_alertmanager_need_metadata_version_13():
-    check("alertmanager", "http://a", 12)
-    check("email", "smtps://ann@example.com:s3cret@b", 13, **MAIL)
-    with pytest.raises(ServiceError, match="need metadata version 13"):
-        check("email", "smtp://b", 12, **MAIL)

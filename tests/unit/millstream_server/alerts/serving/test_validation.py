@@ -6,10 +6,9 @@ import pytest
 
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_metadata.catalog import Catalog
-from millstream_metadata.metadata_version import ALERT_OPTIONS_VERSION, OBSERVING_RULES_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.serving.validation import check_supported, checked_rule
+from millstream_server.alerts.serving.validation import checked_rule
 from millstream_server.catalog.limits import ITEMS_MAX, USER_SHARES, check_limits
 
 HEALTH = {"kind": pb.ALERT_KIND_HEALTH, "topics": []}
@@ -57,22 +56,6 @@ def test_an_invalid_rule_is_rejected_with_the_reason(fields, message):
         checked(**fields)
 
 
-@pytest.mark.parametrize("option", ["for_ms", "keep_firing_ms", "remind_ms"])
-def test_delays_and_reminders_wait_for_the_upgrade_of_all_nodes(option):
-    rule = checked(**{option: 60_000})
-    check_supported(rule, ALERT_OPTIONS_VERSION)
-    check_supported(checked(), ALERT_OPTIONS_VERSION - 1)
-    with pytest.raises(ServiceError, match="need metadata version 13"):
-        check_supported(rule, ALERT_OPTIONS_VERSION - 1)
-
-
-def test_rules_on_consumers_and_health_wait_for_the_upgrade_of_all_nodes():
-    for rule in (checked(kind=pb.ALERT_KIND_LAG), checked(**HEALTH)):
-        check_supported(rule, OBSERVING_RULES_VERSION)
-        with pytest.raises(ServiceError, match="need metadata version 17"):
-            check_supported(rule, OBSERVING_RULES_VERSION - 1)
-
-
 def test_a_checked_rule_has_its_defaults_and_does_not_change_again():
     rule = checked(kind=pb.ALERT_KIND_NEW_PATTERN)
     assert (rule.query, rule.window_ms, rule.baseline_ms) == ("level>=error", 300_000, 86_400_000)
@@ -88,7 +71,7 @@ def test_a_user_cannot_fill_the_catalog_but_can_always_delete():
     check_limits(Catalog().changed(change), ChangeCatalog(removed_searches=["0"]), "User:ann")
 
 
-def test_an_exact_threshold_must_agree_with_its_double_and_needs_upgraded_nodes():
+def test_an_exact_threshold_must_agree_with_its_double():
     def checked(above, digits):
         kind = pb.ALERT_KIND_THRESHOLD
         return checked_rule(pb.AlertRule(topics=["t"], kind=kind, above=above, exact_above=digits))
@@ -96,8 +79,6 @@ def test_an_exact_threshold_must_agree_with_its_double_and_needs_upgraded_nodes(
     assert checked(0.1, "0.100").exact_above == ""
     rule = checked(2.0**53, "9.0071992547409930e15")
     assert rule.exact_above == "9007199254740993"
-    with pytest.raises(ServiceError, match="need metadata version 17"):
-        check_supported(rule, 16)
     for digits in ("2", "one", "NaN", "1e999"):
         with pytest.raises(ServiceError, match="nearest double"):
             checked(1, digits)

@@ -6,7 +6,6 @@ from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
 from millstream_protocol.v1.broker_erasure_service_pb2 import (
-    DescribeErasingResponse,
     FindMatchesResponse,
 )
 from millstream_server.cluster.erasures.wire import decode_erasure, encode_records
@@ -15,15 +14,11 @@ from millstream_server.erasure.planning.plans import (
     add_matches,
     backup_warnings,
     check_request,
-    check_set_aside_support,
-    unscanned_topics,
-    without_dropped,
 )
-from millstream_server.erasure.planning.selection import TargetTopic
 from millstream_server.erasure.planning.split_lines import PieceLocation, SplitLines
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun, set_aside_id
-from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
+from tests.fakes.erasure_images import IMAGE, with_erasures
 
 
 @pytest.mark.parametrize(
@@ -65,38 +60,12 @@ def test_a_term_that_selects_some_lines_is_accepted(query):
     check_request(pb.PlanErasureRequest(query=query))
 
 
-def test_the_further_records_are_unknown_once_an_older_leader_has_taken_part():
+def test_a_plan_adds_up_the_further_records_of_its_partitions():
     summary = pb.ErasurePlan(further_record_count=0)
     current = FindMatchesResponse(further_record_count=2)
     for _ in range(2):
-        add_matches(summary, "logs", current, anywhere=False)
+        add_matches(summary, "logs", current)
     assert summary.further_record_count == 4
-    for found in (FindMatchesResponse(), current):
-        add_matches(summary, "logs", found, anywhere=False)
-        assert not summary.HasField("further_record_count")
-
-
-def test_a_leader_that_ignores_anywhere_fails_the_plan():
-    with pytest.raises(ServiceError, match="upgrade all brokers"):
-        add_matches(pb.ErasurePlan(), "logs", FindMatchesResponse(), anywhere=True)
-
-
-def test_unscanned_records_matter_with_a_separate_backup_or_for_a_named_deleted_topic():
-    targets = [TargetTopic("logs", LOGS, [0]), TargetTopic("gone", b"id", [0], is_deleted=True)]
-    records = pb.ErasedRecords(unscanned=[{"topic_id": each.topic_id} for each in targets])
-    assert unscanned_topics(records, targets, ["*"], IMAGE) == []
-    assert unscanned_topics(records, targets, ["logs", "gone"], IMAGE) == ["gone"]
-    backed_up = with_erasures(destinations={"url": BackupDestination()})
-    assert unscanned_topics(records, targets, ["*"], backed_up) == ["gone", "logs"]
-
-
-def test_unscanned_records_that_earlier_erasures_have_dropped_need_no_warning():
-    def unscanned(start, end, partition=0):
-        return pb.UnscannedRange(partition=partition, start_offset=start, end_offset=end)
-
-    records = pb.ErasedRecords(unscanned=[unscanned(0, 9), unscanned(0, 10), unscanned(0, 1, 1)])
-    remaining = without_dropped(records, [unscanned(5, 9), unscanned(0, 5), unscanned(10, 12)])
-    assert list(remaining.unscanned) == [unscanned(0, 10), unscanned(0, 1, 1)]
 
 
 def test_a_plan_names_the_backups_that_may_have_records_which_the_cluster_lacks():
@@ -108,7 +77,7 @@ def test_a_plan_names_the_backups_that_may_have_records_which_the_cluster_lacks(
     [warning] = backup_warnings(summary, backed_up, "file:///a/backups")
     assert "delete file:///a/backups" in warning
     for _ in range(2):
-        add_matches(summary, "logs", FindMatchesResponse(has_lost_records=True), anywhere=False)
+        add_matches(summary, "logs", FindMatchesResponse(has_lost_records=True))
     [warning] = summary.warnings
     assert "backup --force" in warning
 
@@ -123,10 +92,6 @@ def test_set_aside_matches_in_the_place_of_other_records_are_stored_apart():
     assert encode_records(partitions).SerializeToString() == golden
     records = pb.ErasedRecords.FromString(golden)
     assert decode_erasure(1, records).partitions == partitions
-    current = DescribeErasingResponse(erases_set_aside_records=True)
-    check_set_aside_support(records, [current, None])
-    with pytest.raises(ServiceError, match="upgrade all brokers"):
-        check_set_aside_support(records, [current, DescribeErasingResponse()])
 
 
 def test_trimmed_offsets_that_the_backup_lacks_are_unscanned():

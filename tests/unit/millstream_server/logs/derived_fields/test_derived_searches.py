@@ -5,13 +5,11 @@ import json
 import pytest
 
 from millstream.v1.erasure_service_pb2 import PlanErasureRequest
-from millstream_metadata.metadata_version import PARSERS_VERSION
 from millstream_protocol.errors import ServiceError
 from millstream_server.erasure.planning.plans import check_request
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.language.parser import QueryError, parse_query
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.sealed_search import SealedLog
@@ -81,15 +79,6 @@ async def test_an_extraction_that_matches_no_line_gets_one_warning(count):
 def test_an_invalid_extraction_is_rejected(query, problem):
     with pytest.raises(QueryError, match=problem):
         parse_query(query)
-
-
-@pytest.mark.parametrize(
-    "search", [(TOOK, []), ("NOT @route=/a", []), ("", ["@pattern"]), ("", [], ["max(@route)"])]
-)
-def test_derived_fields_need_a_cluster_without_older_nodes(search):
-    check_derived_fields(PARSERS_VERSION, *search)
-    with pytest.raises(ServiceError, match="upgrade all nodes"):
-        check_derived_fields(PARSERS_VERSION - 1, *search)
 
 
 def test_an_erasure_rejects_derived_fields():

@@ -5,15 +5,10 @@ from collections import Counter
 
 import pytest
 
-from millstream.v1.alert_service_pb2 import AlertRule
 from millstream.v1.search_fields_pb2 import FieldList, ListFieldsRequest
-from millstream_metadata.metadata_version import POLICIES_VERSION
-from millstream_protocol.errors import ServiceError
-from millstream_server.alerts.serving.validation import check_supported
 from millstream_server.sealing.columns.summaries import summarize_counts
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.worker import row_output
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.results.fields.merge import FieldTotals
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
@@ -113,18 +108,3 @@ async def test_hits_and_lists_of_fields_have_the_size_on_request():
     listed = FieldList()
     list(totals.write(listed))
     assert {each.value: each.count for each in listed.fields[0].values} == {"4": 2, "7": 1}
-
-
-@pytest.mark.parametrize(
-    "search", [("NOT @bytes>9", []), ("", ["@bytes"]), ("", [], ["sum(@bytes)"])]
-)
-def test_the_size_needs_a_cluster_without_older_nodes(search):
-    check_derived_fields(POLICIES_VERSION, *search)
-    with pytest.raises(ServiceError, match="@bytes need metadata version 12"):
-        check_derived_fields(POLICIES_VERSION - 1, *search)
-
-
-def test_only_alert_rules_with_the_size_are_rejected_during_an_upgrade():
-    check_supported(AlertRule(query="@route=/a bytes>9"), POLICIES_VERSION - 1)
-    with pytest.raises(ServiceError, match="@bytes need"):
-        check_supported(AlertRule(statistic="sum(@bytes)"), POLICIES_VERSION - 1)

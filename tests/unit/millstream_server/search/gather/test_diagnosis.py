@@ -104,20 +104,6 @@ async def test_a_search_for_words_takes_no_sample():
     assert [response.probes.sampled_lines for _, response in cluster.scans] == [0]
 
 
-async def test_a_leader_with_the_older_parser_is_reported():
-    class MixedCluster(MemoryCluster):
-        async def search_chunk(self, partition, request):
-            response = await super().search_chunk(partition, request)
-            if partition.topic == "old":
-                response.scan_version, response.worker_us = 0, 1
-            return response
-
-    cluster = MixedCluster(new=[[LINE]], old=[[LINE]])
-    (warning,) = await warnings_of(cluster, "level>=error")
-    assert warning.startswith("Results from `old` may be incomplete")
-    assert await warnings_of(cluster) == []
-
-
 @pytest.mark.parametrize(
     "name", ["a:b", '"', "\\", "{a}", "-a", "OR", "OR\n", "a=1", "*", " ", "x.level"]
 )

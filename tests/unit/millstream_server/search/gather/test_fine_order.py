@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_metadata.metadata_version import FINE_ORDER_VERSION
+from millstream_protocol.v1.partition_search_service_pb2 import SearchCursor
 from millstream_server.logs.fields.times.fine_time import nanos_of
 from tests.fakes.memory_search import MemoryCluster
 
@@ -34,29 +34,33 @@ def test_only_a_time_within_the_millisecond_of_the_record_counts(line, nanos):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("began_with_old_brokers", [False, True])
+@pytest.mark.parametrize("has_cursor_of_0_3", [False, True])
 @pytest.mark.parametrize("newest_first", [False, True])
 @pytest.mark.parametrize("seed", range(12))
-async def test_pages_hold_each_line_once_and_in_order(seed, newest_first, began_with_old_brokers):
+async def test_pages_hold_each_line_once_and_in_order(seed, newest_first, has_cursor_of_0_3):
     random, expected = Random(seed), []
     topics = {"a": [[], []], "b": [[]]}
     choices = [0] * random.choice((1, 60)) + [1, 500, 999_999]
     for _ in range(150):
         topic, number = random.choice((("a", 0), ("a", 1), ("b", 0)))
         lines, time = topics[topic][number], (random.randint(0, seed % 3), random.choice(choices))
-        expected.append((time[0] if began_with_old_brokers else time, topic, number, len(lines)))
+        expected.append((time[0] if has_cursor_of_0_3 else time, topic, number, len(lines)))
         lines.append(line_at(*time))
     cluster = MemoryCluster(**topics)
-    cluster.metadata_version = FINE_ORDER_VERSION - began_with_old_brokers
     cluster.is_late = lambda: random.random() < 0.01
     found, cursor, has_more = [], b"", True
+    if has_cursor_of_0_3:
+        start = SearchCursor.FromString(
+            (await cluster.search(newest_first=newest_first, limit=0)).cursor
+        )
+        start.sort_by_nanos = False
+        cursor = start.SerializeToString()
     while has_more:
         cluster.memory_bytes = random.choice((3000, 1 << 20, 1 << 20))
         limit = random.choice((1, 9, 40))
         page = await cluster.search(newest_first=newest_first, limit=limit, cursor=cursor)
         found += [(hit.topic, hit.record.partition, hit.record.offset) for hit in page.hits]
         cursor, has_more = page.cursor, page.progress.limit_reached
-        cluster.metadata_version = FINE_ORDER_VERSION
     assert found == [key[1:] for key in sorted(expected, reverse=newest_first)]
 
 

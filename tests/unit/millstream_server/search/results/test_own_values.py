@@ -9,6 +9,7 @@ from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.loki.streams import derived_label, label_field
 from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.numbers import marked
 from millstream_server.search.language.series import series_of
 from millstream_server.search.results.fields.merge import FieldTotals
 from millstream_server.search.results.hits import values_of
@@ -162,11 +163,11 @@ def test_an_export_keeps_the_order_of_an_array_with_nulls():
     assert values_of(line_of('{"v":[null,1,null,2]}'), ["v"], ()) == {"v": "null, 1, null, 2"}
 
 
-def test_a_second_scan_keeps_a_group_that_an_older_broker_names_by_its_number():
+def test_a_second_scan_tells_the_text_of_a_version_from_a_number():
     counter = GroupCounter([LineField("v")], plan_for(), LineLimits(9), [series_of(["2.1"])])
     counter.add_line(None, 0, line_of("v=2.10"))
-    counter.add_groups(GroupCounts({(None, ("2.10",)): 2, (None, ("3",)): 5}))
-    assert (counter.counts, counter.excluded) == ({(None, ("2.10",)): 3}, {0: 5})
+    counter.add_groups(GroupCounts({(None, ("2.10",)): 2, (None, (marked("2.10"),)): 5}))
+    assert (counter.counts, counter.excluded) == ({(None, (marked("2.10"),)): 5}, {0: 3})
 
 
 def test_a_mention_does_not_change_the_derived_labels_of_logql():

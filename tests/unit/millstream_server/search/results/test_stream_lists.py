@@ -10,14 +10,12 @@ from types import SimpleNamespace
 import pytest
 
 from millstream.shared.units.formats import format_timestamp
-from millstream_metadata.metadata_version import DRILLDOWN_VERSION, LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.fields.loki.streams import PushedStream
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.patterns import list_line_patterns
 from millstream_server.search.logql.syntax.parser import parse_log_query
 from millstream_server.search.logql.vectors.volumes import VolumeQuery, total_volumes
 from millstream_server.search.results.streams import collector, merge
@@ -63,12 +61,12 @@ def times_ns(start=0, end=COUNT):
     return range((NOW_MS + start) * 10**6, (NOW_MS + end) * 10**6)
 
 
-def context_of(log, version=LATEST_VERSION):
+def context_of(log):
     async def run_logql(logql, _uses, _request, _caller, aggregation, times_ms, _accepts_topic):
         since, until = map(format_timestamp, times_ms)
         yield await log.search("", aggregation, logql, count={}, since=since, until=until)
 
-    return QueryContext(SimpleNamespace(run_logql=run_logql, metadata_version=version), None)
+    return QueryContext(SimpleNamespace(run_logql=run_logql), None)
 
 
 @pytest.fixture(scope="module")
@@ -117,18 +115,6 @@ async def test_lists_have_exactly_the_selected_streams(
         query = VolumeQuery(selector, ("service_name",), by_label_name=False, limit=100)
         volumes, _ = await total_volumes(context, query, times)
         assert volumes == {labels: {times.stop: size} for labels, size in sizes.items()}
-
-
-async def test_the_scans_for_drilldown_wait_for_the_end_of_an_upgrade(logs) -> None:
-    context = context_of(logs["unsealed"], DRILLDOWN_VERSION - 1)
-    selector = parse_log_query('{pod="p1"}')
-    for call in (
-        lists.label_cardinalities(context, selector, times_ns()),
-        total_volumes(context, VolumeQuery(selector, (), by_label_name=False, limit=1), times_ns()),
-        list_line_patterns(context, selector, times_ns(), 0),
-    ):
-        with pytest.raises(ServiceError, match="upgrade all nodes"):
-            await call
 
 
 async def test_overlapping_selectors_list_each_series_once(logs) -> None:

@@ -164,13 +164,6 @@ async def test_a_clock_ends_after_hours_without_lines(topic, leaders):
     assert await topic.tick(1, HOUR_MS) == (0,)
 
 
-async def test_the_leaders_of_an_older_release_get_no_survey(topic, leaders):
-    leaders.image.metadata_version = 12
-    topic.send(3 * MINUTE_MS)
-    await leaders.tick()
-    assert topic.series.reader.coverage.partitions[0].surveyed_offset is None
-
-
 JUMP = ClockJump(START_MS - 48 * HOUR_MS, START_MS, 48 * HOUR_MS, is_unexplained=True)
 
 

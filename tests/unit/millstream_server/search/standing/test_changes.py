@@ -3,8 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from millstream_metadata.metadata_version import FIELDS_VERSION, FRAME_FOLDERS_VERSION
-from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.standing.service import past_series
 from tests.fakes.parsed_lines import catalog_with, rule
@@ -135,16 +133,6 @@ async def test_a_backtest_reports_an_unavailable_partition_and_uses_the_search_w
     assert [request.is_urgent for request in leaders.requests] == [False]
 
 
-async def test_a_leader_that_ignores_the_queries_is_a_gap(leaders):
-    async def as_a_search(*_):
-        return pb.SearchSpanResponse(worker_us=1)
-
-    log, series = leaders.add_partition(), leaders.put()
-    log.append(START_MS, "line")
-    log.scan = as_a_search
-    assert "must be upgraded" in series.window(await leaders.tick()).gaps[0].message
-
-
 async def test_a_clock_that_moves_back_loads_the_earlier_windows(leaders):
     leaders.add_partition().append(START_MS, "line")
     series = leaders.put()
@@ -164,23 +152,12 @@ async def test_a_window_is_counted_again_only_when_its_parsers_change(leaders):
     assert len(leaders.requests) == 4
 
 
-async def test_a_window_is_counted_again_once_all_leaders_have_the_corrected_fields(leaders):
-    leaders.add_partition().append(START_MS, "ERROR lost")
-    series = leaders.put(query="level=error")
-    older = FIELDS_VERSION - 1
-    for version, scans in ((older, 1), (older, 1), (FIELDS_VERSION, 2), (FIELDS_VERSION, 2)):
-        leaders.publish_metadata()
-        leaders.image.metadata_version = version
-        assert outcome(series.window(await leaders.tick())) == (1,)
-        assert len(leaders.requests) == scans
-
-
 async def test_signatures_are_counted_again_by_a_leader_of_another_version(leaders):
     log = leaders.add_partition()
     log.append(START_MS, "ERROR lost")
     patterns, plain = leaders.put("patterns", by_signature=True), leaders.put("plain")
     readers = []
-    for version in ("0.6.0", "0.6.0", "0.7.0"):
+    for version in ("0.7.0", "0.7.0", "0.8.0"):
         leaders.nodes[log.leader_id].version = version
         leaders.publish_metadata()
         assert outcome(patterns.window(await leaders.tick())) == (1,)
@@ -189,22 +166,14 @@ async def test_signatures_are_counted_again_by_a_leader_of_another_version(leade
 
 
 @pytest.mark.parametrize("copies", [1, 100])
-async def test_signatures_gain_their_folders_once_all_leaders_know_them(leaders, copies):
+async def test_signatures_have_folders_but_the_groups_of_a_rule_by_pattern_do_not(leaders, copies):
     log = leaders.add_partition()
     for path in [*IN_VIEWS] * copies:
         log.append(START_MS, raised_in(path))
     patterns = leaders.put("patterns", by_signature=True)
     grouped = leaders.put("grouped", fields=("@pattern",))
-    keys = set()
-    for version, texts in (
-        (FRAME_FOLDERS_VERSION - 1, {FORMER}),
-        (FRAME_FOLDERS_VERSION, set(IN_VIEWS.values())),
-    ):
-        leaders.publish_metadata()
-        leaders.image.metadata_version = version
-        end_ms = await leaders.tick()
-        assert {group.labels[-1] for group in patterns.window(end_ms).groups.values()} == texts
-        [(key, group)] = grouped.window(end_ms).groups.items()
-        assert (group.labels, group.count) == ((FORMER,), 3 * copies)
-        keys.add(key)
-    assert len(keys) == 1
+    end_ms = await leaders.tick()
+    texts = {group.labels[-1] for group in patterns.window(end_ms).groups.values()}
+    assert texts == set(IN_VIEWS.values())
+    [group] = grouped.window(end_ms).groups.values()
+    assert (group.labels, group.count) == ((FORMER,), 3 * copies)

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
-from millstream_metadata.metadata_version import TRACES_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.standing.service import StandingQueries, past_series
@@ -81,7 +81,7 @@ async def test_the_time_index_does_not_rule_out_spans_that_began_before_the_wind
     span = span_line(now_ms - hour_ms, hour_ms).encode()
     await publish(rule.node, lines(*[span] * 800, time_ms=now_ms - hour_ms))
     metadata = rule.node.metadata
-    metadata.change(replace(metadata.image, metadata_version=TRACES_VERSION))
+    metadata.change(replace(metadata.image, metadata_version=LATEST_VERSION))
     log_topics = LogTopics(trace_patterns=("logs",))
     context = replace(rule.node.app.search.context, log_topics=log_topics)
     query = StandingQuery(topics=("logs",), window_ms=1000, step_ms=1000)

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from millstream_metadata.metadata_version import TRACES_VERSION
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.arrivals.ranges import LineSelection
 from millstream_server.search.standing.service import past_series
@@ -118,10 +117,3 @@ async def test_a_long_span_whose_timestamp_is_its_append_time_counts_there(spans
 async def test_other_topics_are_still_read_by_their_timestamps(leaders):
     assert await SpanTopic(leaders, "logs").tick(1, 0) == (0,)
     assert not any(request.standing.has_spans for request in leaders.requests)
-
-
-async def test_windows_are_reloaded_once_all_leaders_know_spans(spans, leaders):
-    leaders.image.metadata_version = TRACES_VERSION - 1
-    assert await spans.tick(1, 0) == (0,)
-    leaders.publish_metadata()
-    assert await spans.tick() == (1,)

@@ -10,8 +10,6 @@ import pyarrow as pa
 import pytest
 
 from millstream._search.results import count_from_proto
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
-from millstream_protocol.errors import ServiceError
 from millstream_server.cli.commands.logs.rendering.counts import count_object, in_buckets
 from millstream_server.cli.commands.logs.rendering.json_lines import json_lines
 from millstream_server.cli.commands.logs.rendering.statistics import statistics_table
@@ -20,7 +18,6 @@ from millstream_server.sealing.columns.derived_blocks import RULES_VERSIONS
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.language.erasure_query import has_vacuous_term
 from millstream_server.search.language.parser import QueryError, parse_query
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from millstream_server.search.results.fields.collector import FieldCollector
 from millstream_server.search.scan.sealed.block import SealedBlock
 from tests.fakes.field_lists import calls_of, listing
@@ -154,16 +151,6 @@ async def test_a_list_of_fields_unites_the_spellings_in_log_lines(tmp_path):
         assert await listed_counts(log, "v") == [("7", 3), ("DE", 3)]
 
 
-async def test_a_broker_of_0_6_gets_the_groups_that_it_knows():
-    class OldBroker(MemoryCluster):
-        async def search_chunk(self, partition, request):
-            request.accepts_exact_labels = False
-            return await super().search_chunk(partition, request)
-
-    [group], _ = await groups_of(OldBroker(logs=[[{"v": "7"}, {"v": "7.0"}] * COPIES]), ["v"])
-    assert (group.values, group.count) == (("7",), 2 * COPIES)
-
-
 @pytest.mark.parametrize(
     ("lines", "expected"),
     [
@@ -264,16 +251,6 @@ async def test_an_element_of_an_event_may_omit_a_field_instead_of_null(copies, t
     for log in tiers_of([{"items": each} for each in orders] * copies, tmp_path, ONLY_EVENTS):
         groups, _ = await groups_of(log, ["items.sku"])
         assert {group.values[0]: group.count / copies for group in groups} == {"tea": 4, "": 2}
-
-
-async def test_no_paired_term_reaches_a_node_that_may_not_know_it():
-    cluster = MemoryCluster(logs=[[{"items": [TEA, POT]}]])
-    cluster.metadata_version = SCHEMAS_VERSION - 1
-    groups, _ = await groups_of(cluster, ["items.sku", "items.price"])
-    assert groups[0].condition == "items.sku===pot items.price===40"
-    check_derived_fields(SCHEMAS_VERSION, 'paired=<"a.b===1">', [])
-    with pytest.raises(ServiceError, match="need metadata version 17"):
-        check_derived_fields(SCHEMAS_VERSION - 1, 'paired=<"a.b===1">', [])
 
 
 def test_an_erasure_notices_an_empty_value_in_a_paired_term():

@@ -6,11 +6,7 @@ from random import Random
 
 import pytest
 
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
-from millstream_protocol.errors import ServiceError
-from millstream_server.dashboards.overview import overview
 from millstream_server.logs.fields.traces.ids import TRACE_ID_NAMES
-from millstream_server.search.older_versions.derived_fields import check_derived_fields
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
@@ -88,14 +84,3 @@ async def test_the_note_about_omitted_groups_calls_occurrences_requests(top_by, 
     counting = {"fields": ["service"], "statistics": [OCCURRENCES, "max(n)"], "top": 1}
     result = await MemoryCluster(logs=[lines]).search(count={**counting, "top_by": top_by})
     assert result.progress.cut.message == f"These are the top 1 of 2 by {words}."
-
-
-def test_the_overview_counts_occurrences_only_if_every_broker_can():
-    for version in (SCHEMAS_VERSION - 1, SCHEMAS_VERSION):
-        panels = overview(version).panels
-        statistics = [panel.statistic for panel in panels]
-        check_derived_fields(version, "", [], statistics)
-        is_new = version == SCHEMAS_VERSION
-        assert (OCCURRENCES in statistics) == any(panel.problems for panel in panels) == is_new
-    with pytest.raises(ServiceError, match="searches with occurrences"):
-        check_derived_fields(SCHEMAS_VERSION - 1, "", [], [OCCURRENCES])

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from millstream._search.results import count_from_proto
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.errors import ServiceError
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.search.statistics.distinct import DistinctValues
 from millstream_server.search.statistics.partial import StatisticsPlan
@@ -150,18 +150,6 @@ async def test_a_line_with_too_many_values_for_its_groups_is_reported():
     cluster = MemoryCluster(logs=[[{"a": list(range(1000)), "b": list(range(1000))}]])
     result = await cluster.search(count={"fields": ["a"], "statistics": ["sum(b)"]})
     assert "offset 0 was not counted" in result.progress.failures[0].message
-
-
-async def test_a_leader_that_ignores_statistics_is_reported():
-    class OldCluster(MemoryCluster):
-        async def search_chunk(self, partition, request):
-            request.counts.counting.ClearField("statistics")
-            response = await super().search_chunk(partition, request)
-            response.scan_version = 0
-            return response
-
-    result = await OldCluster(logs=[[{"a": 1}]]).search(count={"statistics": ["sum(a)"]})
-    assert (result.counts, result.progress.failures[0].error) == ([], Reason.UNSUPPORTED.number)
 
 
 @pytest.mark.parametrize(

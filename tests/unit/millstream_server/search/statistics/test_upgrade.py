@@ -1,6 +1,6 @@
-"""Partial statistics merge with those of version 0.4.0, as they must during a rolling upgrade.
+"""Partial statistics merge with those of the last release, as they must during a rolling upgrade.
 
-Each golden file is the result of ``partial_of(range(LINES)).encode()`` in that version.
+Each golden file is the result of ``partial_of(range(LINES)).encode()`` in 0.4.0 up to 0.7.0.
 """
 
 from pathlib import Path

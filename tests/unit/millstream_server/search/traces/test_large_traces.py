@@ -6,7 +6,6 @@ import pytest
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_traces_pb2 import GetTraceRequest
-from millstream_metadata.metadata_version import FIELDS_VERSION
 from millstream_server.search.traces import tree
 from millstream_server.search.traces.call import get_trace
 from millstream_server.search.traces.query import span_query_for
@@ -17,8 +16,6 @@ LIMIT = 3
 
 class StoredTrace:
     """Stands for a broker's ``Searches``. Each response has one hit, so a search can stop early."""
-
-    metadata_version = FIELDS_VERSION
 
     def __init__(self, *records):
         self._records = records

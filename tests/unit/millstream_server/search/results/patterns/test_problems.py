@@ -297,19 +297,6 @@ async def test_a_flood_of_diverse_errors_is_cut_and_every_line_is_accounted_for(
     assert listed_lines(result) + result.summary.ungrouped_lines == 300
 
 
-async def test_the_errors_of_an_older_leader_are_listed_with_a_warning():
-    class Older(MemoryCluster):
-        async def search_chunk(self, partition, request):
-            request.signatures.for_problems &= partition.topic != "old"
-            return await super().search_chunk(partition, request)
-
-    old = [error(PAY, trace_id(1), level="fatal"), error("Answered", trace_id(1))]
-    result = await listed(Older(old=[[*old, error("Hello", level=None)]], new=[[span(PAY, "a1")]]))
-    assert figures(result) == {PAY: (2, 2, {}), "Answered": (1, 1, {})}
-    assert result.summary.unlinked_lines == 2
-    assert "earlier version has read 2 errors" in result.progress.warnings[0]
-
-
 def overwrite(paths, disk, source):
     for old, new in zip(astuple(source.paths), astuple(paths), strict=True):
         Path(new).write_bytes(disk.files.content(old))
