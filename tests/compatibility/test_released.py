@@ -1,5 +1,6 @@
 """All data that a release stored can be read."""
 
+import itertools
 import pickle
 import re
 from pathlib import Path
@@ -45,7 +46,7 @@ from tests.compatibility.stored_transactions import check_outcomes, check_transa
 from tests.releases import RELEASES
 from tests.repository import ROOT
 from tests.suites import cases
-from tests.waiting import LIMIT_S
+from tests.waiting import LIMIT_S, wait_until
 
 WITH_BACKUPS = [name for name in NAMES if "has_backups" in stored_by(name)]
 # Release 0.7.0 has run on a folder of 0.6.0, whose policies are still unconfirmed.
@@ -100,9 +101,35 @@ def test_every_public_class_can_be_pickled_by_its_name() -> None:
             assert pickle.loads(pickle.dumps(public)) is public
 
 
+def kill_after_every_step(node: EmbeddedNode) -> None:
+    """Start the node repeatedly, and kill it one log line later each time, until it is ready."""
+
+    def lines() -> list[str]:
+        return node.log_path.read_text().splitlines() if node.log_path.exists() else []
+
+    for steps in itertools.count(1):
+        known = len(lines())
+        node.launch()
+        wait_until(lambda end=known + steps: len(lines()) >= end or node.is_ready(), pause_s=0.001)
+        node.kill()
+        if any('"event": "ready"' in line for line in lines()[known:]):
+            return
+
+
 @pytest.mark.parametrize("name", cases(NAMES, default=[*RELEASE_NAMES, UPGRADED]))
 @pytest.mark.parametrize("killed", cases([False, True], default=[True]), ids=["stopped", "killed"])
 def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Path) -> None:
+    check_folder(name, tmp_path, killed=killed)
+
+
+@pytest.mark.parametrize("name", cases(RELEASE_NAMES, default=RELEASE_NAMES[:1]))
+def test_a_kill_at_any_step_of_the_upgrade_loses_nothing(name: str, tmp_path: Path) -> None:
+    check_folder(name, tmp_path, interrupts_upgrade=True)
+
+
+def check_folder(
+    name: str, tmp_path: Path, *, killed: bool = False, interrupts_upgrade: bool = False
+) -> None:
     unpack(name, tmp_path / "node")
     if killed:  # every log is then scanned from its recovery point
         (tmp_path / "node" / "data" / "log" / "clean-shutdown").unlink()
@@ -116,6 +143,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         transactional_id_expiration_ms=CENTURY_MS,
         **archive_settings(tmp_path / "node"),
     )
+    if interrupts_upgrade:
+        kill_after_every_step(node)
     node.start()
     try:
         if polling := stored.get("polling"):  # first, before the member's session expires

@@ -11,7 +11,7 @@ from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import serve_command
-from tests.cluster.released import unpack_release
+from tests.cluster.released import program, unpack_release
 from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
 from tests.compatibility.pushed_topic import PushedTopic
 from tests.compatibility.sealed_topic import SEALING_CONFIG, SealedTopic
@@ -51,7 +51,8 @@ class Versions:
 
 
 def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
-    versions = Versions(unpack_release(tmp_path, LAST_RELEASE))
+    release = unpack_release(tmp_path, LAST_RELEASE)
+    versions = Versions(release)
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster", ports.take_all([0] * port_count(3, 3, 2)), cluster_id="upgraded"
@@ -60,7 +61,7 @@ def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
             cluster.start()
             servers = cluster.bootstrap_servers
             with Admin(bootstrap_servers=servers) as admin:
-                admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS)])
+                admin.create_topics([NewTopic(name, PARTITIONS) for name in (TOPIC, "old-sdk")])
             starts = {TopicPartition(TOPIC, number): 0 for number in range(PARTITIONS)}
             assert versions.count_released(cluster) == len(plan.nodes)
             searched, pushed = SearchedTopic(cluster), PushedTopic(cluster)
@@ -68,13 +69,17 @@ def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
             load.start()
             versions.upgrade()
             try:
-                for node in plan.nodes:
-                    restart(cluster, node, keep_disk=True)
-                    if node.role == "broker":
-                        searched.check()
-                        pushed.check()
+                with program(release, servers, "old-sdk") as found:
+                    for node in plan.nodes:
+                        restart(cluster, node, keep_disk=True)
+                        if node.role == "broker":
+                            searched.check()
+                            pushed.check()
             finally:
                 load.stop()
+            assert found["acknowledged"] > 0
+            assert not found["failed"]
+            assert found["unread"] == 0
             assert versions.count_released(cluster) == 0
             assert load.failures == []
             assert len(load.acknowledged) > 100

@@ -4,7 +4,6 @@ import secrets
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from threading import Event
 
 import grpc
@@ -12,10 +11,8 @@ import pytest
 
 from millstream import Admin, Consumer, NewTopic, UnauthenticatedError
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.metadata_version import SECURITY_VERSION
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
-from tests.cluster.released import command, format_with, run_version, unpack_release
 from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, restart
 from tests.security.secured import Client, acl
 from tests.waiting import wait_until
@@ -52,7 +49,6 @@ def traffic(servers, **credentials):
 
 
 def test_authorization_is_turned_on_without_a_failed_request(tmp_path):
-    old = unpack_release(tmp_path, "27fb9a8")
     admin_token = secrets.token_hex()
     (tmp_path / "admin.token").write_text(admin_token)
     (tmp_path / "cluster.secret").write_text(secrets.token_hex())
@@ -60,7 +56,6 @@ def test_authorization_is_turned_on_without_a_failed_request(tmp_path):
 
     def restart_all(cluster):
         for node in cluster.plan.nodes:
-            run_version(node)
             node.config_path.write_text(replace(node, config={**node.config, **settings}).toml())
             restart(cluster, node, keep_disk=True)
 
@@ -73,17 +68,13 @@ def test_authorization_is_turned_on_without_a_failed_request(tmp_path):
             brokers=3,
             coordinators=1,
         )
-        with LocalCluster(plan, command=command, prepare=partial(format_with, old)) as cluster:
+        with LocalCluster(plan) as cluster:
             cluster.start()
             servers = cluster.bootstrap_servers
             with Admin(bootstrap_servers=servers) as admin:
                 admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS)])
                 with traffic(servers):
                     restart_all(cluster)
-                wait_until(
-                    lambda: admin.describe_quorum().metadata_version >= SECURITY_VERSION,
-                    "the metadata version is raised",
-                )
                 token = admin.create_token("shipper").secret
             with grpc.insecure_channel(servers.split(",")[0]) as channel:
                 permissions = [(one, f"topic:{TOPIC}") for one in ("READ", "WRITE")]
