@@ -17,8 +17,7 @@ class LogExtent(NamedTuple):
     """How complete a log is. As in KIP-966, the leader epoch counts before the offset, because a
     former leader may have many records that were never acknowledged."""
 
-    # None if the broker's release does not report it.
-    last_epoch: int | None
+    last_epoch: int
     end_offset: int
 
 
@@ -69,8 +68,6 @@ def most_complete(
             "no replica with an intact log is available; to elect a replica with a corrupt "
             "log, specify its id",
         )
-    if any(extent.last_epoch is None for extent in extents.values()):
-        return max(extents, key=lambda node_id: extents[node_id].end_offset)
     return max(extents, key=lambda node_id: extents[node_id])
 
 

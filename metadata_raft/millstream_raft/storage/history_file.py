@@ -1,7 +1,6 @@
 """The history file, which says to which history a voter's folder belongs (``own_history``).
 
-It is separate from the vote file, because releases up to 0.6.0 rewrite that file without the fields
-that they do not know. A folder of such a release has no history file.
+A folder of a release up to 0.6.0 has no history file.
 """
 
 import os.path

@@ -42,8 +42,7 @@ def _logs_of(response: broker_pb.DescribeLogDirsResponse) -> BrokerLogs:
     logs: dict[tuple[bytes, int], LogExtent | None] = {}
     for log_dir in response.log_dirs:
         for log in log_dir.partitions:
-            last_epoch = log.last_epoch if log.HasField("last_epoch") else None
             is_offline = log_dir.offline_reason or log.offline_reason
-            extent = None if is_offline else LogExtent(last_epoch, log.log_end_offset)
+            extent = None if is_offline else LogExtent(log.last_epoch, log.log_end_offset)
             logs[log.topic_id, log.partition] = extent
     return logs

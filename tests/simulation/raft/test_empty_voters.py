@@ -8,14 +8,12 @@ from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.network.raft_codec import encode
 from millstream_raft.raft_messages import (
     AppendEntries,
-    AppendReply,
     LogEntry,
     RaftEnvelope,
     RaftPosition,
-    RequestVote,
-    TermNotice,
 )
 from millstream_raft.storage.directory import format_late_voter, format_non_voting, is_replaceable
+from millstream_raft.storage.history_file import HistoryFile
 from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped, blank_folder
 from tests.fakes.raft_layer import empty_voter_schedule
@@ -184,19 +182,12 @@ def test_a_stray_voter_stops_itself_and_not_the_majority():
     assert cluster[A].leads
 
 
-def receive_from_old_voter(receiver: LayeredNode, sender: int, message) -> None:
-    """Deliver a message of release 0.6.0, which names no history."""
-    receiver.receive(sender, encode(RaftEnvelope(receiver.term, message)).SerializeToString())
-
-
-@pytest.mark.parametrize("role", ["follower", "leader"])
-def test_an_upgraded_voter_takes_the_id_of_a_history_whose_log_it_has_shared(role):
+def test_an_upgraded_voter_takes_the_id_of_a_history_that_had_old_voters():
     cluster = with_several_entries()
-    last = RaftPosition(cluster[A].last_index, cluster[A].term)
-    if role == "follower":
-        receive_from_old_voter(cluster[A], C, AppendReply(last.index + 1, True, False))
-    else:
-        receive_from_old_voter(cluster[B], C, AppendEntries(last.term, last.index, last, ()))
+    # Release 0.7.0 stored this when it shared its log with a voter of 0.6.0.
+    file = HistoryFile("/raft", cluster[B].files, pytest.fail)
+    file.establish(cluster[B].core.history_id, had_old_voters=True)
+    restart(cluster, B)
     without_history_file(cluster, C)
     cluster.network.remove(A)
     let_each_stand(cluster, C, B)
@@ -204,18 +195,7 @@ def test_an_upgraded_voter_takes_the_id_of_a_history_whose_log_it_has_shared(rol
     assert any(cluster[node].is_current for node in (B, C))
 
 
-@pytest.mark.parametrize(
-    "message",
-    [
-        RequestVote(term=1, last_log_index=4, last_log_term=1),
-        AppendReply(5, success=False, reset=True),
-        AppendEntries(1, 4, RaftPosition(4, 1), ()),
-        TermNotice(),
-    ],
-)
-def test_a_second_history_does_not_take_over_an_intact_voter_that_it_met_before_its_upgrade(
-    message,
-):
+def test_a_second_history_does_not_take_over_an_intact_voter_of_an_earlier_release():
     cluster = with_several_entries()
     without_history_file(cluster, A)
     before = cluster[A].entries()
@@ -223,8 +203,6 @@ def test_a_second_history_does_not_take_over_an_intact_voter_that_it_met_before_
     restart(cluster, B, is_empty=True)
     restart(cluster, C, is_empty=True)
     let_each_stand(cluster, B, C)
-    for node in (B, C):
-        receive_from_old_voter(cluster[node], A, message)
     restart(cluster, A)
     with pytest.raises(NodeStopped, match="node 1 belongs to history 0 "):
         cluster.step()

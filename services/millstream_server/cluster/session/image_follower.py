@@ -157,7 +157,7 @@ class ImageFollower:
         )
         call = self._channels.stub(address).WatchImage(request)
         self._call, self._following = call, address
-        silence_s: float | None = self._timeout_ms / 1000
+        silence_s = self._timeout_ms / 1000
         try:
             chunks: list[bytes] = []
             chunk_bytes = 0
@@ -182,10 +182,7 @@ class ImageFollower:
                     backoff.reset()
                     self._failures = 0
                     self._timeout_ms = self._config.image_timeout_ms
-                    # A node that does not announce pulses may stay silent for any time.
-                    pulse_ms = response.pulse_interval_ms
-                    longest_ms = max(self._timeout_ms, _PULSES * pulse_ms)
-                    silence_s = longest_ms / 1000 if pulse_ms else None
+                    silence_s = max(self._timeout_ms, _PULSES * response.pulse_interval_ms) / 1000
                     _log.debug("following the metadata", address=address, version=response.version)
         finally:
             self._call = self._following = None

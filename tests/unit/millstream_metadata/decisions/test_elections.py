@@ -183,7 +183,6 @@ def reported(image: Image, *extents: tuple[int | None, int] | None) -> ReplicaLo
         pytest.param([(1, 900), (2, 50)], 3, id="latest epoch"),
         pytest.param([(3, 0), (2, 50)], 3, id="empty log with a later epoch"),
         pytest.param([(2, 50), (2, 50)], 2, id="first among equals"),
-        pytest.param([(2, 50), (None, 70)], 3, id="broker that reports no epoch"),
         pytest.param([None, (0, 0)], 3, id="offline log"),
     ],
 )

@@ -100,18 +100,6 @@ async def test_a_node_that_sends_no_image_is_replaced() -> None:
         silent.close()
 
 
-async def test_a_node_without_a_pulse_may_be_silent() -> None:
-    (image,) = history(0)
-    async with image_servers(2) as (quiet, other):
-        quiet.image = other.image = image
-        quiet.pulse_interval_ms = 0
-        quiet.pulses.clear()
-        async with following((quiet, other)) as (followed, _):
-            await followed.wait_for_version(image.version, 5_000)
-            await asyncio.sleep(2 * LIMIT_MS / 1000)
-            assert other.watches == 0
-
-
 async def test_a_node_that_is_behind_is_replaced_by_the_given_one() -> None:
     made = history(1)
     async with image_servers(3) as (behind, third, newest):
