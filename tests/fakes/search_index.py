@@ -1,8 +1,11 @@
 """Builds search indexes in memory, and lines that are hard to index."""
 
 import json
+from copy import replace
+from unittest.mock import patch
 
-from millstream_server.sealing.index.bitmaps import build_bitmap
+from millstream_server.sealing.index import bitmaps
+from millstream_server.sealing.index.layout import STRIPES, Bitmap
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.index.writer import encode_index
 from tests.fakes.escaped_lines import MUTATIONS
@@ -40,10 +43,22 @@ class Ranges:
         return self._data[position : position + length]
 
 
+def unthinned_bitmap(texts, compressed_bytes=1 << 60, page_bounds=(0,)):
+    with patch.object(bitmaps, "_thinning_for", lambda *_: 0):
+        return bitmaps.build_bitmap(texts, compressed_bytes, page_bounds)
+
+
+def plain_bitmap(texts):
+    """Return a bitmap without a vocabulary, as the row groups of sealed format 1 have."""
+    bitmap = unthinned_bitmap(texts)
+    if bitmap.uncertain_places:
+        return Bitmap(b"\xff" * STRIPES, has_escapes=True)
+    return replace(bitmap, vocabulary=b"")
+
+
 def encoded(groups, sections=None, identity=IDENTITY):
     """Return the index file for row groups, each of which is a list of texts."""
-    bitmaps = list(map(build_bitmap, groups))
-    return b"".join(encode_index(identity, bitmaps, sections or {}))
+    return b"".join(encode_index(identity, list(map(plain_bitmap, groups)), sections or {}))
 
 
 def all_groups(index):

@@ -22,7 +22,6 @@ from millstream_server.storage.model.erased_offsets import ErasedOffsets
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.offset_ranges import OffsetRange
 from millstream_server.storage.sealed.jobs import Failed, RewriteJob, SealedPaths, SealedSource
-from millstream_server.storage.sealed.manifest import FIRST_FORMAT_VERSION
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import walk_headers
 
@@ -78,7 +77,6 @@ def _erase(
         producer_expiry_ms=sys.maxsize,
         start_offset=offsets.start,
         erased=erased,
-        format_version=FIRST_FORMAT_VERSION,  # The segment keeps the format that it has.
     )
     result = run_job(job, files)
     return result if isinstance(result, Failed) else None

@@ -23,7 +23,6 @@ from millstream_server.runtime.system.worker_pool import CANCELLED_S
 from millstream_server.sealing.broker.rules import (
     ample_bytes,
     free_bytes_min,
-    sealed_format_for,
     sealing_parsers,
 )
 from millstream_server.storage.log.log import Log
@@ -121,11 +120,8 @@ class SegmentRewriter:
 
     async def _rewrite(self, log: Log, plan: SealPlan, run: RunJob) -> bool:
         image = self._context.cluster.image
-        format_version = sealed_format_for(image.metadata_version)
         parsers = sealing_parsers(image, log.key, self._context.config.log_topics)
-        rewrite = await run_job(
-            self._thread, partial(log.sealer.begin, plan, format_version, parsers)
-        )
+        rewrite = await run_job(self._thread, partial(log.sealer.begin, plan, parsers))
         discard = partial(log.sealer.discard, rewrite.temporary_paths)
         try:
             result = await self._run_within_space(log, plan, run(rewrite.job))

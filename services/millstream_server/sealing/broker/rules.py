@@ -5,25 +5,12 @@ from typing import NamedTuple
 
 from millstream.shared.backoff import Backoff
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import (
-    FIELDS_VERSION,
-    HEADER_SETS_VERSION,
-    POLICIES_VERSION,
-    SCHEMAS_VERSION,
-)
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.disk_shares import tight_below_bytes
 from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
-from millstream_server.storage.sealed.manifest import (
-    FIRST_FORMAT_VERSION,
-    FORMAT_VERSION,
-    HEADER_SETS_FORMAT_VERSION,
-    MERGED_GAPS_FORMAT_VERSION,
-    PAGES_FORMAT_VERSION,
-)
 
 # A log is quiet after this fraction of log.seal.ms without an append. Its tail is then sealed if it
 # has this fraction of log.seal.bytes.
@@ -123,20 +110,6 @@ def worker_limit(
     workers = max(1, min(limits.values()))
     remedies = [remedy for remedy, limit in limits.items() if limit <= workers]
     return WorkerLimit(workers, " and ".join(remedies))
-
-
-def sealed_format_for(metadata_version: int) -> int:
-    """Return the latest format of sealed files that every node can read. Nodes share these files
-    through the archive."""
-    if metadata_version >= SCHEMAS_VERSION:
-        return FORMAT_VERSION
-    if metadata_version >= FIELDS_VERSION:
-        return PAGES_FORMAT_VERSION
-    if metadata_version >= POLICIES_VERSION:
-        return MERGED_GAPS_FORMAT_VERSION
-    if metadata_version >= HEADER_SETS_VERSION:
-        return HEADER_SETS_FORMAT_VERSION
-    return FIRST_FORMAT_VERSION
 
 
 def sealing_parsers(image: Image, key: LogKey, log_topics: LogTopics) -> bytes:

@@ -63,7 +63,7 @@ def summarize_values(table: FieldTable) -> bytes:
     return _encode(fields)
 
 
-def summarize_counts(table: FieldTable, sort_ms: Integers, sizes: Integers | None = None) -> bytes:
+def summarize_counts(table: FieldTable, sort_ms: Integers, sizes: Integers) -> bytes:
     """Return the number of rows by period, level and service. If that is too large, the periods
     become longer, and then the service and the level become irregular. ``sizes`` are those of the
     values."""
@@ -90,7 +90,7 @@ def _encoded_counts(
     codes: Integers,
     combinations: list[tuple[Cell, ...]],
     sort_ms: Integers,
-    sizes: Integers | None,
+    sizes: Integers,
     period_ms: int,
 ) -> bytes | None:
     periods, period_rows = group_rows(len(codes), [sort_ms // period_ms])
@@ -105,8 +105,7 @@ def _encoded_counts(
     summary = _CountSummary(combinations, *(array.tolist() for array in arrays))
     if len(_encode(summary)) > _COUNTS_BYTES_MAX:
         return None
-    if sizes is not None:
-        summary.value_bytes = np.bincount(groups, sizes).astype(np.int64).tolist()
+    summary.value_bytes = np.bincount(groups, sizes).astype(np.int64).tolist()
     return _encode(summary)
 
 

@@ -2,8 +2,7 @@ r"""Builds the bitmap of a row group from its raw and its decoded text. No I/O.
 
 The bitmap is a Bloom filter of the text's windows. It includes the texts that escapes hide, so the
 record ``dead\u006cock`` sets the bits of ``deadlock`` too. The vocabulary is built from the same
-text. If the hidden texts of a zone are uncertain, every search reads that zone. A format without
-pages sets all bits instead.
+text. If the hidden texts of a zone are uncertain, every search reads that zone.
 """
 
 from collections.abc import Iterable, Sequence
@@ -49,7 +48,6 @@ _THINNED_BYTES_MIN = 8 * 1024
 _REPETITIVE_RATIO_MIN = 10
 _PHRASE_BYTES_MIN = 16
 _WINDOWS_PER_STEP = 1 << 13
-_ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_escapes=True)
 
 
 class _PlaceText(NamedTuple):
@@ -61,41 +59,35 @@ class _PlaceText(NamedTuple):
 
 
 def build_bitmap(
-    texts: Sequence[bytes | None],
-    compressed_bytes: int | None = None,
-    page_bounds: Sequence[int] | None = None,
+    texts: Sequence[bytes | None], compressed_bytes: int, page_bounds: Sequence[int]
 ) -> Bitmap:
     """Return the bitmap for the values, keys, header names and header values of a row group.
 
-    ``compressed_bytes`` is the stored size of its values. Without it, the bitmap is not thinned.
-    ``page_bounds`` divides the values, which come first. Without it, there is no vocabulary.
+    ``compressed_bytes`` is the stored size of its values. ``page_bounds`` divides the values, which
+    come first.
     """
     places = {}
     uncertain_places = 0
-    for place, own_texts in _by_place(texts, page_bounds or [0]).items():
+    for place, own_texts in _by_place(texts, page_bounds).items():
         try:
             places[place] = _place_text(own_texts)
         except UncertainTextError:
-            if page_bounds is None:
-                return _ANY_TEXT
             places[place] = _PlaceText()
             uncertain_places |= place
     by_place = {place: text.data for place, text in places.items()}
     data = BOUNDARY.join(by_place.values())
     text_bytes = sum(text.raw_bytes for text in places.values())
-    if compressed_bytes is not None and text_bytes >= _REPETITIVE_RATIO_MIN * compressed_bytes:
+    if text_bytes >= _REPETITIVE_RATIO_MIN * compressed_bytes:
         data = _without_repeated_phrases(data)
     else:
         data = _without_repeated_members(data)
     windows = distinct_windows(data)
-    thinning = 0
-    if compressed_bytes is not None:
-        thinning = _thinning_for(windows, text_bytes, compressed_bytes)
+    thinning = _thinning_for(windows, text_bytes, compressed_bytes)
     return Bitmap(
         _bits_for(windows, thinning, text_bytes),
         any(text.has_escapes for text in places.values()),
         thinning,
-        b"" if page_bounds is None else build_vocabulary(by_place),
+        build_vocabulary(by_place),
         uncertain_places,
     )
 

@@ -20,9 +20,9 @@ import google_crc32c
 import msgspec
 
 MAGIC = b"MSIX"
-#: The format of release 0.4.0, which an index without a thinned bitmap still has.
+#: An index has the lowest format that holds its content. Format 1 has no thinned bitmap.
 FIRST_FORMAT_VERSION = 1
-#: The format of release 0.5.0, which an index without vocabularies has.
+#: Format 2 has no vocabularies.
 THINNED_FORMAT_VERSION = 2
 FORMAT_VERSION = 3
 #: Increase this whenever the same records would get another bitmap: after a change of the decoded

@@ -23,7 +23,6 @@ from millstream_server.sealing.index.layout import Bitmap, FieldBlocks, Section
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.index.writer import encode_index
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.storage.sealed.manifest import MERGED_GAPS_FORMAT_VERSION
 
 VALUE_SUMMARIES = "values"
 COUNT_SUMMARIES = "counts"
@@ -95,9 +94,8 @@ def index_file(
     }
     version = _summary_version(PARSER_VERSION)
     sections = {name: Section(version, msgpack.encode(parts[name])) for name in parts}
-    if sealed.format_version > MERGED_GAPS_FORMAT_VERSION:
-        for name in (VALUE_SUMMARIES, COUNT_SUMMARIES):  # The others are compressed already.
-            sections[name] = Section(version, msgpack.encode(zlib.compress(sections[name].data)))
+    for name in (VALUE_SUMMARIES, COUNT_SUMMARIES):  # The others are compressed already.
+        sections[name] = Section(version, msgpack.encode(zlib.compress(sections[name].data)))
     cells = {
         name: FieldBlocks(_cells_version(name), [each.cells.get(name, b"") for each in summaries])
         for name in sorted({name for each in summaries for name in each.cells})

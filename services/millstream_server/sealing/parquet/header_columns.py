@@ -39,7 +39,6 @@ from millstream_server.logs.columns.header_sets import (
 from millstream_server.sealing.parquet.text_columns import joined_bytes, text_and_bytes
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.storage.sealed.manifest import FIRST_FORMAT_VERSION
 
 HEADERS_BYTES = "headers_bytes"
 _SET_NUMBER = "_header_set"
@@ -56,16 +55,11 @@ SET_FIELDS = (
 _ROWS_PER_SET_MIN = 8
 
 
-def to_stored_headers(
-    headers: HeaderSets, nanos: Numbers, format_version: int
-) -> tuple[Rows, set[str]]:
+def to_stored_headers(headers: HeaderSets, nanos: Numbers) -> tuple[Rows, set[str]]:
     """Return the stored columns, and the names of those that are used. ``headers`` has no unused
     set, and ``nanos`` is the column of that name."""
     row_count = len(headers.codes)
     sets = headers.distinct.array
-    if format_version == FIRST_FORMAT_VERSION:
-        text, other = text_and_bytes(headers.to_arrow(), TEXT_TYPE)
-        return {schema.HEADERS: text, HEADERS_BYTES: other}, _used_of(text, other)
     text, other = text_and_bytes(sets, TEXT_TYPE)
     used = _used_of(text, other)
     stored = {field.name: pa.nulls(row_count, field.type) for field in SET_FIELDS}

@@ -30,7 +30,7 @@ from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.groups import RecordRows
 from millstream_server.sealing.rows.lines import Lines, unpacked_rows
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.storage.sealed.manifest import FIRST_FORMAT_VERSION, RowGroup
+from millstream_server.storage.sealed.manifest import RowGroup
 
 _TIME = pa.timestamp("ms", "UTC")
 _TIME_MS_MIN = -62_135_596_800_000
@@ -65,15 +65,12 @@ KEY_BYTES = _AS_BYTES[schema.KEY]
 VALUE_BYTES = _AS_BYTES[schema.VALUE]
 
 
-def file_schema(fields: Iterable[pa.Field], format_version: int) -> pa.Schema:
+def file_schema(fields: Iterable[pa.Field]) -> pa.Schema:
     """Return the schema of a file with these field columns."""
-    added = () if format_version == FIRST_FORMAT_VERSION else header_columns.SET_FIELDS
-    return pa.schema([*STORED, *fields, *added])
+    return pa.schema([*STORED, *fields, *header_columns.SET_FIELDS])
 
 
-def to_stored(
-    records: RecordRows, lines: Lines, derived: Rows, format_version: int
-) -> tuple[Rows, frozenset[str]]:
+def to_stored(records: RecordRows, lines: Lines, derived: Rows) -> tuple[Rows, frozenset[str]]:
     """Return the stored columns of a row group, and its ``RowGroup.used_columns``. ``derived`` has
     the nanoseconds and the field columns."""
     rows = records.columns
@@ -97,7 +94,7 @@ def to_stored(
     optional = (*_EXACT_TIMES, *_AS_BYTES, *_AS_BYTES.values())
     used = {name for name in optional if stored[name].null_count < len(time_ms)}
     nanos = numbers_of(derived[schema.NANOS])
-    headers, used_headers = header_columns.to_stored_headers(records.headers, nanos, format_version)
+    headers, used_headers = header_columns.to_stored_headers(records.headers, nanos)
     return stored | headers, frozenset(used | used_headers)
 
 

@@ -52,10 +52,9 @@ _DATA_HEADER = 5
 _DATA_ROWS = 1
 
 
-def encode_values(values: pa.Array, level: int, *, is_paged: bool) -> EncodedGroup:
+def encode_values(values: pa.Array, level: int) -> EncodedGroup:
     """Return a row group with only the column ``value``."""
-    bounds = _page_bounds(values) if is_paged else [0, len(values)]
-    pages = [values[start:end] for start, end in pairwise(bounds)]
+    pages = [values[start:end] for start, end in pairwise(_page_bounds(values))]
     encoded = EncodedGroup.only_one_of(value_file(pages, level))
     return encoded._replace(pages=page_table(encoded.chunks[0]))
 

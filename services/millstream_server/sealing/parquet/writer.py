@@ -32,8 +32,8 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
 from millstream_server.storage.sealed.manifest import (
     CHUNK,
+    FORMAT_VERSION,
     MAGIC,
-    MERGED_GAPS_FORMAT_VERSION,
     PAGES_FORMAT_VERSION,
     CorruptFileError,
     ParquetManifest,
@@ -48,16 +48,12 @@ from millstream_server.storage.sealed.manifest import (
 class SealedFileWriter:
     """Writes row groups, and then the manifest and the footer."""
 
-    def __init__(
-        self, target: TargetFile, fields: Sequence[pa.Field], format_version: int, group_bytes: int
-    ) -> None:
+    def __init__(self, target: TargetFile, fields: Sequence[pa.Field], group_bytes: int) -> None:
         """``fields`` describes the field columns. ``group_bytes`` is a row group's target size."""
         self._target = target
-        self._format_version = format_version
-        self._is_paged = format_version > MERGED_GAPS_FORMAT_VERSION
         self._group_bytes = group_bytes
         self._field_names = [field.name for field in fields]
-        self._schema = file_schema(fields, format_version)
+        self._schema = file_schema(fields)
         self._levels = LevelChooser()
         self._groups: list[RowGroup] = []
         # The footer's entries are kept encoded, because a decoded one takes over 100 kB.
@@ -73,7 +69,7 @@ class SealedFileWriter:
         """Write a row group, and return the compressed size of its values. ``derived`` has the
         nanoseconds and the field columns. If ``earlier`` has the same lines, they are not
         compressed again."""
-        stored, used = to_stored(records, lines, derived, self._format_version)
+        stored, used = to_stored(records, lines, derived)
         offsets = numbers_of(records.columns[schema.OFFSET])
         sort_ms = numbers_of(records.columns[schema.SORT_TIME])
         epochs = numbers_of(records.columns[schema.LEADER_EPOCH])
@@ -98,7 +94,7 @@ class SealedFileWriter:
         level = FAST_LEVEL
         if is_full(group.weight_bytes, self._group_bytes):
             level = self._levels.level_for(lines.values)
-        values = earlier or encode_values(stored[schema.VALUE], level, is_paged=self._is_paged)
+        values = earlier or encode_values(stored[schema.VALUE], level)
         stored[schema.VALUE] = pa.nulls(group.row_count, pa.string())
         encoded = encode_group(self._table_of(stored), self._field_names, level)
         encoded.take_chunk(VALUE_LEAF, values, VALUE_LEAF if earlier else 0)
@@ -107,9 +103,9 @@ class SealedFileWriter:
         return len(encoded.chunks[VALUE_LEAF])
 
     @property
-    def page_bounds(self) -> list[int] | None:
-        """``RowGroup.page_bounds`` of the last row group, or None if the format has no pages."""
-        return self._groups[-1].page_bounds if self._is_paged else None
+    def page_bounds(self) -> list[int]:
+        """``RowGroup.page_bounds`` of the last row group."""
+        return self._groups[-1].page_bounds
 
     def can_copy(self, source: SealedFile) -> bool:
         """True if another file has the same columns."""
@@ -127,9 +123,8 @@ class SealedFileWriter:
     ) -> SealedFile:
         """Complete the file, with ``metadata`` in its footer. The newly encoded records are decoded
         again, because it will be their only copy. Raises CorruptFileError if they differ."""
-        format_version = self._format_version
-        if not any(group.schemas and group.schemas.has_text for group in self._groups):
-            format_version = min(format_version, PAGES_FORMAT_VERSION)
+        has_text = any(group.schemas and group.schemas.has_text for group in self._groups)
+        format_version = FORMAT_VERSION if has_text else PAGES_FORMAT_VERSION
         version = {b"millstream.format_version": b"%d" % format_version}
         empty_footer = empty_file(self._schema, {**version, **metadata}).removeprefix(MAGIC)
         row_count = sum(group.row_count for group in self._groups)

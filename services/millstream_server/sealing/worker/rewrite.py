@@ -22,7 +22,7 @@ from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.schemas.decoding.registry import NO_SCHEMAS, Schemas
+from millstream_server.schemas.decoding.registry import Schemas
 from millstream_server.sealing.format_changes.schema_changes import CurrentNotes
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows.decoding import decode_batch
@@ -47,8 +47,6 @@ from millstream_server.storage.batches.erased_batches import erased_offsets
 from millstream_server.storage.batches.timestamp_types import has_append_time
 from millstream_server.storage.sealed.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
 from millstream_server.storage.sealed.manifest import (
-    HEADER_SETS_FORMAT_VERSION,
-    PAGES_FORMAT_VERSION,
     UndecodableBatch,
 )
 from millstream_server.storage.sealed.outline import OutlineBuilder, needed_headers
@@ -58,7 +56,6 @@ from millstream_server.storage.sealed.placeholders import is_placeholder, read_p
 def rewrite(job: RewriteJob, files: Files, schemas: Schemas) -> Rewritten:
     """Write, sync and check the three target files. Raises JobError and RegistryNeeded."""
     assert all(before.end_offset == after.base_offset for before, after in pairwise(job.sources))
-    job = replace(job, format_version=_format_version(job, files))
     if job.has_copy:
         return _adopt_copy(job, files)
     with (
@@ -67,11 +64,9 @@ def rewrite(job: RewriteJob, files: Files, schemas: Schemas) -> Rewritten:
         writing(files, job.target.parquet) as parquet,
     ):
         parsers = _parsers(job, files)
-        notes = CurrentNotes(schemas if job.format_version > PAGES_FORMAT_VERSION else NO_SCHEMAS)
+        notes = CurrentNotes(schemas)
         columns = columns_for_job(job, files, parsers, notes)
-        rows = RowOutput(
-            parquet, index, columns, job.format_version, job.group_bytes, parsers, notes
-        )
+        rows = RowOutput(parquet, index, columns, job.group_bytes, parsers, notes)
         sealed = _write_segment(job, files, outline, rows)
     result = _result(outline.size(), parquet.size(), index.size(), sealed)
     return replace(result, met_unknown_schema=schemas.met_unknown)
@@ -85,7 +80,7 @@ def _adopt_copy(job: RewriteJob, files: Files) -> Rewritten:
         blaming(path, FailureKind.BAD_OUTPUT),
         closing(files.open(path, read_only=True)) as parquet,
     ):
-        rows = RowComparison(files, job.target, parquet, job.format_version)
+        rows = RowComparison(files, job.target, parquet)
         sealed = _write_segment(job, files, outline, rows)
         return _result(outline.size(), parquet.size(), rows.index_bytes, sealed)
 
@@ -122,16 +117,6 @@ def _parsers(job: RewriteJob, files: Files) -> ParserSet:
     return NO_PARSERS
 
 
-def _format_version(job: RewriteJob, files: Files) -> int:
-    """No node that still needs an earlier format can have a source in a later one."""
-    versions = [job.format_version]
-    for source in job.sources:
-        if isinstance(source, SealedSource):
-            with reading(files, source.paths.parquet) as file:
-                versions.append(SealedFile(file).format_version)
-    return max(versions)
-
-
 class _SegmentRewriter:
     """Sends each batch of the sources to the outline, and its committed records to the rows."""
 
@@ -147,8 +132,7 @@ class _SegmentRewriter:
         self._needed = needed_headers(
             headers, job.producer_expiry_ms, job.superseded_producers, job.now
         )
-        merges_gaps = job.format_version > HEADER_SETS_FORMAT_VERSION
-        self._outline = OutlineBuilder(self._needed, merges_gaps=merges_gaps)
+        self._outline = OutlineBuilder(self._needed)
         self._converter = BatchConverter(rows.add_batches, log_append_time=job.log_append_time)
         self._undecodable: list[UndecodableBatch] = []
         # An erasure may copy many small parts of one row group.

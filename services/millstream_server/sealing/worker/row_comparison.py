@@ -35,18 +35,12 @@ class RowComparison:
 
     parsers = NO_PARSERS
 
-    def __init__(
-        self, files: Files, paths: SealedPaths, parquet: File, format_version: int
-    ) -> None:
+    def __init__(self, files: Files, paths: SealedPaths, parquet: File) -> None:
         self._path = paths.parquet
         with self._reading_copy():
             self.copy = SealedFile(parquet)
             self.copy.verify_start()
-            # The outline must have the same format, but formats 4 and 5 have the same outline.
-            if self.copy.format_version not in (
-                format_version,
-                min(format_version, PAGES_FORMAT_VERSION),
-            ):
+            if self.copy.format_version < PAGES_FORMAT_VERSION:  # Its outline would differ.
                 raise CorruptFileError(f"the file has format {self.copy.format_version}")
             index, self.index_bytes = read_index(files, paths.index, self.copy, verify_all=True)
             if None in index:

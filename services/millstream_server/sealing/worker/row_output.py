@@ -52,8 +52,6 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
 from millstream_server.sealing.worker.reuse import ReusableParts
 from millstream_server.storage.sealed.manifest import (
-    FIRST_FORMAT_VERSION,
-    MERGED_GAPS_FORMAT_VERSION,
     ParserRecord,
     UndecodableBatch,
 )
@@ -67,7 +65,6 @@ class RowOutput:
         parquet: TargetFile,
         index: TargetFile,
         columns: Sequence[FieldColumn],
-        format_version: int,
         group_bytes: int,
         parsers: ParserSet,
         notes: CurrentNotes,
@@ -76,11 +73,9 @@ class RowOutput:
         self._notes = notes
         self._index = index
         self._columns = columns
-        self._thins_bitmaps = format_version > FIRST_FORMAT_VERSION
-        self._stores_cells = format_version > MERGED_GAPS_FORMAT_VERSION
         self._group_bytes = group_bytes
         self._grouper = RowGrouper(group_bytes)
-        self._writer = SealedFileWriter(parquet, arrow_fields(columns), format_version, group_bytes)
+        self._writer = SealedFileWriter(parquet, arrow_fields(columns), group_bytes)
         self._bitmaps: list[Bitmap] = []
         self._summaries: list[Summaries] = []
 
@@ -157,14 +152,9 @@ class RowOutput:
             if outdated := reusable.summaries.outdated_cells:
                 cells = {**cells, **derived_blocks(lines(), outdated)}
         else:  # This comes first, because the columns can use the fields that it finds.
-            cells = _cell_blocks(lines(), rows) if self._stores_cells else {}
+            cells = _cell_blocks(lines(), rows)
         derived, summaries = _derive(
-            rows,
-            lines,
-            self._columns,
-            reusable,
-            with_sizes=self._stores_cells,
-            has_tallies=TALLY_BLOCK in cells,
+            rows, lines, self._columns, reusable, has_tallies=TALLY_BLOCK in cells
         )
         lines.cache_clear()  # Parsed lines take several times the memory of their text.
         self._summaries.append(summaries._replace(cells=cells))
@@ -172,8 +162,7 @@ class RowOutput:
         bitmap = reusable.bitmap
         if bitmap is None:
             texts = indexed_texts(shown, records.headers)
-            thinning_bytes = compressed_bytes if self._thins_bitmaps else None
-            bitmap = build_bitmap(texts, thinning_bytes, self._writer.page_bounds)
+            bitmap = build_bitmap(texts, compressed_bytes, self._writer.page_bounds)
         self._bitmaps.append(bitmap)
 
 
@@ -192,7 +181,6 @@ def _derive(
     columns: Sequence[FieldColumn],
     reusable: ReusableParts,
     *,
-    with_sizes: bool,
     has_tallies: bool,
 ) -> tuple[Rows, Summaries]:
     """Return the derived columns that a row group needs, and its summaries."""
@@ -216,7 +204,7 @@ def _derive(
             nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
             derived[schema.NANOS] = number_array(nanos, pa.int32())
     values = summarize_values(with_parser_marks(table, lines(), rows[schema.KEY]))
-    sizes = np.diff(strings_of(rows[schema.VALUE]).bounds) if with_sizes else None
+    sizes = np.diff(strings_of(rows[schema.VALUE]).bounds)
     counts = summarize_counts(table, sort_ms, sizes)
     if reusable.columns is not None and reusable.summaries is not None:
         labels = labels_of_fields(reusable.summaries.labels, table.columns)

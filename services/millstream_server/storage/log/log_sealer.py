@@ -50,7 +50,6 @@ from millstream_server.storage.sealed.jobs import (
     Source,
     UnsealJob,
 )
-from millstream_server.storage.sealed.manifest import FORMAT_VERSION
 from millstream_server.storage.segment.names import (
     OUTLINE_SUFFIX,
     PARQUET_SUFFIX,
@@ -316,9 +315,7 @@ class LogSealer:
         return plan
 
     # -- rewriting --------------------------------------------------------------------------------
-    def begin(
-        self, plan: SealPlan, format_version: int = FORMAT_VERSION, parsers: bytes = b""
-    ) -> StartedRewrite:
+    def begin(self, plan: SealPlan, parsers: bytes = b"") -> StartedRewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
         files.check()
@@ -342,7 +339,6 @@ class LogSealer:
             plan.start_offset,
             self._superseded_producers(end, plan.stable_offset),
             erased=plan.erased or ErasedOffsets(),
-            format_version=format_version,
             previous_parquet=self._parquet_before(base),
             parsers=parsers,
             now=files.directory.timeline(),

@@ -12,7 +12,6 @@ from millstream_metadata.clock.timeline import Timeline
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun
 from millstream_server.storage.sealed.cached import CachedRanges, MissingRanges, Range
-from millstream_server.storage.sealed.manifest import FORMAT_VERSION
 
 
 class SealedPaths(Struct, frozen=True):
@@ -66,8 +65,6 @@ class RewriteJob(Struct, frozen=True, tag=True):
     group_bytes: int = 4 * 1024 * 1024
     # These records are removed too, whether they are committed or aborted.
     erased: ErasedOffsets = ErasedOffsets()
-    # The format to write, unless a source already has a later one.
-    format_version: int = FORMAT_VERSION
     # The Parquet file before the sources. Similar lines get its field columns, so that a later
     # merge can copy the row groups of both. It is ignored if it cannot be read.
     previous_parquet: str | None = None

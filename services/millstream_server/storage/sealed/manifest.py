@@ -27,12 +27,9 @@ from millstream.record import CorruptBatchError
 from millstream_server.storage.model.errors import NewerFormatError
 from millstream_server.storage.model.periods import Periods, union
 
-#: The format of release 0.4.0, whose ``headers`` column has the exact headers of every row.
-FIRST_FORMAT_VERSION = 1
-#: Format 2 stores each set of headers once, and its search index may have thinned bitmaps.
-HEADER_SETS_FORMAT_VERSION = 2
-#: The outline of format 3 merges the batches that have lost their first record or all records.
-MERGED_GAPS_FORMAT_VERSION = 3
+# Formats 1 to 3 are only read. In format 1, the column ``headers`` has the exact headers of every
+# row. Format 2 stores each set of headers once, and its search index may have thinned bitmaps. The
+# outline of format 3 merges the batches that have lost their first record or all records.
 #: Format 4 lists the pages of the values. Its search index has vocabularies and cell blocks.
 PAGES_FORMAT_VERSION = 4
 #: Format 5 stores the decoded text of records with schemas. A file without any has format 4.

@@ -6,8 +6,8 @@ where a batch of any other replica ends, or inside a merged batch, which that re
 For example, a thousand small batches of one producer may become seven placeholders: the first
 batch, one for the next 994, and the last five, which ``needed_headers`` keeps apart.
 
-A policy may remove records from most batches. From format 3 on, such batches merge too: an empty
-batch joins the placeholder before it, and a placeholder lists the batches that begin with a gap.
+A policy may remove records from most batches. Such batches merge too: an empty batch joins the
+placeholder before it, and a placeholder lists the batches that begin with a gap.
 
 If none of its batches could hide a marker, such a placeholder has the flag ``HAS_ALL_MARKERS``. A
 follower then does not take its gaps for markers that compaction has removed.
@@ -16,7 +16,6 @@ follower then does not take its gaps for markers that compaction has removed.
 from collections.abc import Iterable, Set
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
@@ -83,10 +82,9 @@ class _MergedBatch(Struct):
 class OutlineBuilder:
     """Receives batches in offset order. Each method returns the batches that are complete."""
 
-    def __init__(self, needed: Set[int], *, merges_gaps: bool) -> None:
-        """``needed`` is the result of ``needed_headers``. ``merges_gaps`` needs format 3."""
+    def __init__(self, needed: Set[int]) -> None:
+        """``needed`` is the result of ``needed_headers``."""
         self._needed = needed
-        self._merges_gaps = merges_gaps
         self._merged: _MergedBatch | None = None
 
     def add_verbatim(self, batch: bytes) -> list[bytes]:
@@ -95,8 +93,6 @@ class OutlineBuilder:
 
     def add_placeholder(self, header: BatchHeader, placeholder: Placeholder) -> list[bytes]:
         """Add a batch whose records are rows."""
-        if placeholder.gap_starts and not self._merges_gaps:
-            placeholder = replace(placeholder, can_merge=False, gap_starts=())
         if not placeholder.can_merge or header.base_offset in self._needed:
             return self.add_verbatim(placeholder_batch(header, placeholder))
         return self._merge(header, placeholder)
@@ -154,13 +150,8 @@ class OutlineBuilder:
         merged = self._merged
         return merged is None or (
             merged.size_bytes + size_bytes <= MERGED_BYTES
-            and self._may_follow(header, merged)
+            and (merged.record_count > 0 or not header.record_count)
             and header.leader_epoch == merged.first.leader_epoch
             and is_retyped(header) == is_retyped(merged.first)
             and header.next_offset - merged.first.base_offset <= _OFFSETS_MAX
         )
-
-    def _may_follow(self, header: BatchHeader, merged: _MergedBatch) -> bool:
-        if header.record_count:
-            return merged.record_count > 0
-        return self._merges_gaps or not merged.record_count

@@ -37,9 +37,7 @@ def forge_copy(disk: MemoryFiles, job: RewriteJob, number: int) -> bool:
         return False
     with writing(scratch, "/parquet") as parquet, writing(scratch, "/index") as index:
         notes = CurrentNotes(NO_SCHEMAS)
-        output = RowOutput(
-            parquet, index, (), copy.format_version, job.group_bytes, NO_PARSERS, notes
-        )
+        output = RowOutput(parquet, index, (), job.group_bytes, NO_PARSERS, notes)
         output.add(_forged(RecordRows.concatenated(groups), number))
         output.finish(copy.manifest.undecodable)
     disk.damage(job.target.parquet, scratch.content("/parquet"))

@@ -71,7 +71,7 @@ def test_consumers_get_the_original_bytes_after_every_kind_of_rewrite(seed):
     expected = rows_in(batches)
     disk = disk_of(shop, group_bytes=random.choice((700, 3000)))
     with without_notes():
-        parts = [disk.seal(batches[:3], schema_registry=b"", format_version=1 + seed % 4)]
+        parts = [disk.seal(batches[:3], schema_registry=b"")]
     parts.append(disk.seal(batches[3:6], schema_registry=random.choice(shop.states).encoded))
     parts.append(disk.seal(batches[6:]))
     assert rows_in([batch for part in parts for batch in disk.filled(part)]) == expected
@@ -87,9 +87,7 @@ def test_consumers_get_the_original_bytes_after_every_kind_of_rewrite(seed):
 
     # A backup erases without any registry.
     erased = ErasedOffsets([ErasedRun(100, 103, 1)])
-    rest = disk.rewrite(
-        merged, start_offset=7, erased=erased, schema_registry=b"", format_version=1
-    )
+    rest = disk.rewrite(merged, start_offset=7, erased=erased, schema_registry=b"")
     assert rows_in(disk.filled(rest)) == expected[7:100] + expected[103:]
     whole = lines_in(disk, merged)
     assert lines_in(disk, disk.rewrite(rest)) == whole[7:100] + whole[103:]
@@ -116,10 +114,10 @@ def test_files_without_decoded_text_keep_format_4():
     disk = disk_of(shop)
     logs = shop.batches(Random(1), [["log", "binary"]])
     sealed = disk.seal(logs)
-    assert disk.contents(sealed) == disk.contents(disk.seal(logs, format_version=4))
+    assert disk.open(sealed).format_version == 4
     assert [group.schemas for group in disk.open(sealed).groups] == [WITHOUT_SCHEMAS]
-    early = disk.seal(shop.batches(Random(1), [["order"]]), format_version=4)
-    assert not any(group.schemas.has_text for group in disk.open(early).groups)
+    early = disk.seal(shop.batches(Random(1), [["order"]]), schema_registry=b"")
+    assert disk.open(early).format_version == 4
     assert stale_groups(disk, early, shop) == [0]
 
 

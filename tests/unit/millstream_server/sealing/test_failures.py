@@ -94,7 +94,7 @@ def test_a_newer_format_is_not_reported_as_corruption(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(manifest, "FORMAT_VERSION", manifest.FORMAT_VERSION + 1)
         patch.setattr(writer, "PAGES_FORMAT_VERSION", manifest.FORMAT_VERSION)
-        source = disk.seal(BATCHES, format_version=manifest.FORMAT_VERSION)
+        source = disk.seal(BATCHES)
     assert disk.run(disk.fill_job(source)).kind is FailureKind.NEWER_FORMAT
 
 

@@ -1,4 +1,4 @@
-"""Both formats of a sealed segment return the same records, and stored files stay usable.
+"""A sealed segment returns its records exactly, and stored files of every format stay usable.
 
 Release 0.4.0 wrote the golden files of format 1. Both folders have the ``pushed_batches``.
 """
@@ -11,14 +11,13 @@ import pyarrow.parquet as pq
 import pytest
 from msgspec.structs import astuple
 
-from millstream_server.sealing.broker.rules import sealed_format_for
-from millstream_server.sealing.index.layout import HEADER
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.parquet import encoding, pages, writer
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun
-from millstream_server.storage.sealed.jobs import SealedPaths, SealedSource
-from millstream_server.storage.sealed.manifest import PAGE
+from millstream_server.storage.sealed.jobs import SealedPaths, SealedSource, VerifyJob
+from millstream_server.storage.sealed.manifest import PAGE, PAGES_FORMAT_VERSION
+from tests.fakes import stored_segments
 from tests.fakes.pushed_batches import pushed_batches, pushed_headers, trace_id
 from tests.fakes.sealed_files import Batches, Disk, rows_in
 
@@ -74,28 +73,26 @@ def test_a_stored_segment_can_be_read_searched_merged_and_erased(version):
     assert rows_in(disk.filled(merged)) == expected
     assert_finds_traces(disk, merged, range(0, 2 * LINE_COUNT, 50))
 
-    erased = disk.rewrite(source, erased=ErasedOffsets([ErasedRun(5, 6, 1)]), format_version=1)
-    assert disk.open(erased).format_version == version
+    erased = disk.rewrite(source, erased=ErasedOffsets([ErasedRun(5, 6, 1)]))
+    assert disk.open(erased).format_version == PAGES_FORMAT_VERSION
     assert rows_in(disk.filled(erased)) == expected[:5] + expected[6:LINE_COUNT]
 
 
-def test_a_cluster_that_may_have_a_node_of_0_4_writes_the_files_of_that_release():
-    disk = Disk()
-    source = disk.seal(pushed_batches(), format_version=sealed_format_for(9))
-    _, parquet, index = disk.contents(source)
-    _, old_parquet, old_index = disk.contents(golden(disk, 1))
-    names = ["offset", "key", "value", "headers", "nanos", "headers_bytes"]
-    assert pq.read_table(pa.BufferReader(parquet), columns=names) == pq.read_table(
-        pa.BufferReader(old_parquet), columns=names
-    )
-    assert disk.open(source).format_version == 1
-    assert HEADER.unpack_from(index)[:2] == HEADER.unpack_from(old_index)[:2]
-    assert [*map(sealed_format_for, (10, 11, 12, 15, 16, 17))] == [2, 2, 3, 3, 4, 5]
+@pytest.mark.parametrize("name", sorted(folder.name for folder in GOLDEN.iterdir()))
+def test_an_erasure_converts_any_stored_file_to_a_current_format(name):
+    disk = Disk(group_bytes=20_000)
+    offsets = pq.read_table(GOLDEN / name / "golden.parquet", columns=["offset"])["offset"]
+    source = stored_segments.golden(disk, name, offsets[-1].as_py() + 1)
+    rows = rows_in(disk.filled(source))
+    offset = rows.pop(1)["offset"]
+    erased = disk.rewrite(source, erased=ErasedOffsets([ErasedRun(offset, offset + 1, 1)]))
+    assert disk.open(erased).format_version >= PAGES_FORMAT_VERSION
+    assert rows_in(disk.filled(erased)) == rows
+    assert not disk.run(VerifyJob(erased.paths)).needs_refresh
 
 
-@pytest.mark.parametrize("version", [1, 2])
 @pytest.mark.parametrize("seed", range(3))
-def test_any_headers_are_returned_exactly(seed, version):
+def test_any_headers_are_returned_exactly(seed):
     random = Random(seed)
 
     def any_headers():
@@ -109,7 +106,7 @@ def test_any_headers_are_returned_exactly(seed, version):
         batches.add([b"x" * 40] * 100, headers=random.choices(sets, k=100))
     batches.add([b"x" * 40] * 100)
     batches.add([b"x" * 40] * 100, headers=list(map(pushed_headers, range(100))))
-    disk = Disk(group_bytes=4800, format_version=version)
+    disk = Disk(group_bytes=4800)
     source = disk.seal(batches)
     expected = rows_in(batches)
     assert rows_in(disk.filled(source)) == expected
@@ -178,7 +175,7 @@ def test_lines_that_compress_well_get_fewer_pages(monkeypatch):
     def page_count(id_bytes, count=1000):
         lines = [random.randbytes(id_bytes).hex().ljust(80).encode() for _ in range(count)]
         values = pa.array([b" " * 80] * (1000 - count) + lines)
-        return len(pages.encode_values(values, 1, is_paged=True).pages) // PAGE.size or 1
+        return len(pages.encode_values(values, 1).pages) // PAGE.size or 1
 
     assert page_count(40) == page_count(40, count=500) == 8
     assert 1 < page_count(4) < 4
@@ -188,10 +185,10 @@ def test_lines_that_compress_well_get_fewer_pages(monkeypatch):
 def test_merges_compress_each_value_hard_only_once(monkeypatch):
     hard_values = []
 
-    def encode_values(values, level, **options):
+    def encode_values(values, level):
         if level > encoding.FAST_LEVEL:
             hard_values.extend(map(str.encode, filter(None, values.to_pylist())))
-        return pages.encode_values(values, level, **options)
+        return pages.encode_values(values, level)
 
     monkeypatch.setattr(encoding.LevelChooser, "level_for", lambda *_: 9)
     monkeypatch.setattr(writer, "encode_values", encode_values)

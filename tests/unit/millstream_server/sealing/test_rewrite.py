@@ -27,7 +27,6 @@ from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.model.config import BATCH_BYTES_MAX
 from millstream_server.storage.model.follower import take_frames
 from millstream_server.storage.sealed.jobs import UnsealJob, VerifyJob
-from millstream_server.storage.sealed.placeholders import is_placeholder, read_placeholder
 from tests.fakes.kafka_batches import read_by_kafka
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk, random_batches, replayed, rows_in
 from tests.fakes.stored_batches import covered, framed
@@ -328,15 +327,6 @@ def test_batches_with_gaps_merge_and_are_rebuilt_at_their_original_offsets(by_ap
         parse_header(one).base_offset for one in batches
     }
     assert replayed(rebuilt).producers == replayed(batches).producers
-
-
-def test_an_earlier_format_has_no_placeholder_that_an_earlier_release_would_misread():
-    batches, disk = sampled_batches(Random(2), 200), Disk(format_version=2)
-    source = disk.seal(batches)
-    for batch in disk.outline(source):
-        header = parse_header(batch)
-        assert not (is_placeholder(header) and read_placeholder(batch, header).gap_starts)
-    assert rows_in(disk.filled(disk.rewrite(source, format_version=3))) == rows_in(batches)
 
 
 def test_only_the_gaps_of_compaction_make_a_follower_suspect_a_removed_marker():

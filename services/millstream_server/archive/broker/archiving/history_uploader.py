@@ -18,7 +18,7 @@ from millstream_server.archive.manifests.names import ObjectStem
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.sealing.broker.rules import sealed_format_for, sealing_parsers
+from millstream_server.sealing.broker.rules import sealing_parsers
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.sealed.jobs import Failed, PlainSource, RewriteJob, SealedSource
 
@@ -137,7 +137,6 @@ class HistoryUploader(SegmentTransfers):
                 config.log_append_time,
                 config.producer_expiry_ms,
                 aborted,
-                format_version=sealed_format_for(image.metadata_version),
                 parsers=sealing_parsers(image, log.key, context.broker.config.log_topics),
                 now=context.clock.timeline(),
             )

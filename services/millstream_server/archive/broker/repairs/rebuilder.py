@@ -11,7 +11,6 @@ from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.erased_offsets import erased_in
 from millstream_server.storage.model.errors import LogChangedError, StorageError
@@ -57,7 +56,6 @@ class SegmentRebuilder(ArchivedSegmentRewriter):
                 log.config.producer_expiry_ms,
                 start_offset=offsets.start,
                 erased=erased_in(erasures, *log.key).overlapping(offsets.start, offsets.stop),
-                format_version=sealed_format_for(context.broker.cluster.image.metadata_version),
                 now=context.clock.timeline(),
             )
             result = await context.broker.sealing.rewrites.run(job)

@@ -30,7 +30,7 @@ from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.archive.store.errors import CorruptSourceError, StoreError
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
-from millstream_server.sealing.broker.rules import free_bytes_min, sealed_format_for
+from millstream_server.sealing.broker.rules import free_bytes_min
 from millstream_server.storage.log.log_reader import check_job_failure
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.erased_offsets import NO_OFFSETS, ErasedOffsets
@@ -132,7 +132,6 @@ class ArchivedSegmentRewriter:
         erased: ErasedOffsets = NO_OFFSETS,
     ) -> ArchivedSegment:
         config = self._config
-        metadata_version = self._context.broker.cluster.image.metadata_version
         async with self._temporary(needed_bytes) as target:
             job = RewriteJob(
                 (source,),
@@ -141,7 +140,6 @@ class ArchivedSegmentRewriter:
                 config.producer_expiry_ms,
                 start_offset=upload.offsets.start,
                 erased=erased,
-                format_version=sealed_format_for(metadata_version),
                 now=self._context.clock.timeline(),
             )
             result = await self._context.broker.sealing.rewrites.run(job)

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from millstream.v1.search_fields_pb2 import FieldList, ListFieldsRequest
-from millstream_server.sealing.columns.summaries import summarize_counts
+from millstream_server.sealing.columns import summaries
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.results.fields.merge import FieldTotals
@@ -66,6 +66,12 @@ async def test_a_record_without_a_value_has_no_bytes():
     assert (response.counts[0].count, response.counts[0].statistics[0].value) == (80, 0)
 
 
+def summary_without_totals(*arguments):
+    summary = summaries._decode_counts(summaries.summarize_counts(*arguments))
+    summary.value_bytes = []
+    return summaries._encode(summary)
+
+
 @pytest.mark.parametrize(
     ("query", "function", "has_totals", "reads_lengths"),
     [
@@ -80,9 +86,7 @@ async def test_the_sizes_of_sealed_lines_need_no_values(
     tmp_path, monkeypatch, query, function, has_totals, reads_lengths
 ):
     if not has_totals:  # As in a file of format 3.
-        monkeypatch.setattr(
-            row_output, "summarize_counts", lambda table, times, _: summarize_counts(table, times)
-        )
+        monkeypatch.setattr(row_output, "summarize_counts", summary_without_totals)
     count = {"fields": ["service"], "statistics": [f"{function}(@bytes)"]}
     expected = await UnsealedLog(batches_of(VALUES)).search(query, count=count)
     log = SealedLog(tmp_path, batches_of(VALUES), files=1, group_bytes=10_000)

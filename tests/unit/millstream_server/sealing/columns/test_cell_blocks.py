@@ -15,7 +15,6 @@ from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.derived_fields.fields import field_for
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
-from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.sealing.columns import derived_blocks
 from millstream_server.sealing.columns.cell_blocks import decode_cells, encode_cells
 from millstream_server.sealing.columns.derived_blocks import RULES_VERSIONS, STORED_FIELDS
@@ -125,7 +124,9 @@ async def test_the_slowest_routes_read_no_column(kind, tmp_path, monkeypatch):
 def test_a_merge_copies_blocks_and_adds_none_to_the_row_groups_of_an_earlier_format(monkeypatch):
     disk = Disk(group_bytes=5000)
     first, second = disk.divided(plain_batches(REQUESTS), [10])
-    old = disk.rewrite(first, format_version=sealed_format_for(15))
+    with monkeypatch.context() as patch:  # As in a file of format 3.
+        patch.setattr(row_output, "_cell_blocks", lambda *_: {})
+        old = disk.rewrite(first)
     new = disk.rewrite(second)
     assert stored(disk, old) == ((200, {}, {}), False)
     assert not disk.run(VerifyJob(old.paths)).needs_refresh

@@ -17,7 +17,6 @@ from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.own_values.cells import cell_of
 from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
-from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.sealing.columns.packing import PackedNumbers
 from millstream_server.sealing.columns.tallies import kept_values, slices, writer
 from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK
@@ -342,13 +341,6 @@ def test_a_removed_line_leaves_neither_a_name_nor_a_value(removal):
         return (stored.directory.content() + stored.texts.content()).count(b"kim")
 
     assert (traces(source), traces(disk.rewrite(source, **removal))) == (2, 0)
-
-
-def test_an_earlier_format_has_no_block_and_no_compressed_summary():
-    disk = Disk()
-    index = index_of(disk, disk.seal(batches_of(orders()), format_version=sealed_format_for(15)))
-    assert not index.cell_versions
-    assert index.section("values", index.section_versions["values"]).startswith(b"\x91")
 
 
 async def test_a_list_has_as_many_ids_as_were_requested(tmp_path):

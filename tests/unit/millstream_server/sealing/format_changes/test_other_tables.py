@@ -6,13 +6,11 @@ from random import Random
 import numpy as np
 import pyarrow.parquet as pq
 import pytest
-from msgspec import msgpack
 
 from millstream_server.sealing.format_changes import doubtful_groups
 from millstream_server.sealing.format_changes.recording import current_recording, recorded_table
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.search.language.parser import parse_query
-from millstream_server.storage.sealed.jobs import VerifyJob
 from tests.fakes import sealed_files, sealed_search
 from tests.fakes.odd_lines import Records, odd_query
 from tests.fakes.other_tables import EDITS, edited_table, lines_for_edits, modules_with
@@ -136,13 +134,6 @@ def test_files_that_record_no_table_keep_their_columns_after_a_change(name):
         cells = segment.fields(range(len(segment.groups)), ["status", "level"]).cells("status")
     assert cells.at(np.arange(1200)) == ["200", "201", "202"] * 400
     assert not segment.count_summaries().table.cells("level").irregular().any()
-
-
-def test_release_0_4_ignores_the_columns_that_another_table_has_derived():
-    disk = Disk(format_version=1)
-    source = with_table(["add a format"], lambda: disk.seal(Batches().add([BILLED])))
-    assert msgpack.decode(msgpack.encode(disk.open(source).manifest))["parser_version"] == 0
-    assert not disk.run(VerifyJob(source.paths)).needs_refresh
 
 
 def with_billed_lines(group_count, billed_groups, billed=BILLED):

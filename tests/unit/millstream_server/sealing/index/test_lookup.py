@@ -28,7 +28,9 @@ from tests.fakes.search_index import (
     encoded,
     noise,
     opened,
+    plain_bitmap,
     raw,
+    unthinned_bitmap,
 )
 from tests.log_formats import WRAPPERS
 
@@ -123,15 +125,15 @@ def test_a_row_group_whose_text_is_uncertain_is_always_a_candidate(value):
 def test_only_row_groups_with_escapes_are_flagged():
     plain = ["paid", r'{"a":"b\n\"c\""}', r"C:\users", "Ошибка", '{"MESSAGE":"paid"}']
     escaped = [r"\u0041", r"\\u0041", "\x1b[0m", "#033[0m", "Maß", '{"MESSAGE":[65]}']
-    flagged = [text for text in plain + escaped if build_bitmap([text.encode()]).has_escapes]
+    flagged = [text for text in plain + escaped if plain_bitmap([text.encode()]).has_escapes]
     assert flagged == escaped
 
 
 def test_no_window_is_lost_between_the_pieces_of_a_large_text(monkeypatch):
     texts = [Random(1).randbytes(200).hex().encode()]
-    whole = build_bitmap(texts)
+    whole = unthinned_bitmap(texts)
     monkeypatch.setattr(windows, "_PIECE_BYTES", 7)
-    assert build_bitmap(texts) == whole
+    assert unthinned_bitmap(texts) == whole
 
 
 def test_short_ids_have_few_false_candidates_in_row_groups_of_any_size():
@@ -164,7 +166,7 @@ def test_bitmaps_of_every_thinning_share_a_file_and_keep_trace_ids_and_addresses
     for thinning, requests in enumerate(groups):
         monkeypatch.setattr(bitmaps, "_thinning_for", lambda *_, chosen=thinning: chosen)
         lines = ["trace={} client={} took={}ms".format(*request) for request in requests]
-        built.append(build_bitmap([*map(str.encode, lines), bytes(200_000)], 0))
+        built.append(build_bitmap([*map(str.encode, lines), bytes(200_000)], 0, [0]))
     assert len(built[-1].bits) < 0.6 * len(built[0].bits)
     index = opened(b"".join(encode_index(IDENTITY, built, {})))
     assert index.bitmaps() == built
@@ -179,13 +181,13 @@ def test_bitmaps_of_every_thinning_share_a_file_and_keep_trace_ids_and_addresses
 def test_a_bitmap_shrinks_with_the_compressed_values():
     random = Random(1)
     texts = [b"%s %s" % (random.randbytes(16).hex().encode(), b"paid " * 100) for _ in range(1500)]
-    assert build_bitmap(texts, 100_000) == build_bitmap(texts)
-    assert 10_000 < len(build_bitmap(texts, 60_000).bits) < 12_600
+    assert build_bitmap(texts, 100_000, [0]) == unthinned_bitmap(texts)
+    assert 10_000 < len(build_bitmap(texts, 60_000, [0]).bits) < 12_600
 
 
 def test_the_bitmap_of_random_text_is_bounded():
     text = b64encode(Random(1).randbytes(3 << 16))
-    assert len(build_bitmap([text]).bits) <= len(text) / 8
+    assert len(plain_bitmap([text]).bits) <= len(text) / 8
 
 
 def test_candidates_keep_the_order_of_the_given_row_groups():
@@ -200,4 +202,4 @@ def test_text_that_compresses_well_has_the_same_bitmap_as_any_other():
         values = [
             raw("".join(random.choices((*phrases * 9, *PARTS), k=6))) for _ in range(count % 9)
         ]
-        assert build_bitmap(values, compressed_bytes=0) == build_bitmap(values)
+        assert build_bitmap(values, 0, [0]) == unthinned_bitmap(values)

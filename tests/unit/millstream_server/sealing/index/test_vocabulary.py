@@ -10,7 +10,6 @@ import pytest
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.formats.table import FORMATS
 from millstream_server.sealing.index import vocabulary, writer
-from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.layout import NORMALIZATION_VERSION
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.places import ALL_PLACES, ENVELOPES, Zones
@@ -18,12 +17,21 @@ from millstream_server.sealing.index.reader import UnusableIndexError
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.sealed.filter_literals import lookup_for
 from tests.fakes.escaped_lines import MUTATIONS, queries_about
-from tests.fakes.search_index import IDENTITY, UNCERTAIN, WRAPPINGS, broken_line, opened, raw
+from tests.fakes.search_index import (
+    IDENTITY,
+    UNCERTAIN,
+    WRAPPINGS,
+    broken_line,
+    opened,
+    plain_bitmap,
+    raw,
+    unthinned_bitmap,
+)
 
 
 def index_file(values, envelopes=()):
     """Return the index of one row group, in which each value is a page."""
-    bitmap = build_bitmap([*values, *envelopes], None, range(len(values) + 1))
+    bitmap = unthinned_bitmap([*values, *envelopes], page_bounds=range(len(values) + 1))
     return b"".join(writer.encode_index(IDENTITY, [bitmap], {}))
 
 
@@ -128,7 +136,7 @@ def test_random_ids_in_every_line_leave_the_vocabulary_small_and_selective():
     random = Random(1)
     values = [b"paid the order " * 15 + b64encode(random.randbytes(15)) for _ in range(2560)]
     values[300] += b" could not serialize access"
-    bitmap = build_bitmap(values, None, [0, len(values)])
+    bitmap = unthinned_bitmap(values, page_bounds=[0, len(values)])
     assert len(bitmap.vocabulary) < sum(map(len, values)) / 100
     index = opened(b"".join(writer.encode_index(IDENTITY, [bitmap], {})))
     assert places("could not serialize access", index) == 0b10
@@ -136,7 +144,7 @@ def test_random_ids_in_every_line_leave_the_vocabulary_small_and_selective():
 
 def test_row_groups_with_and_without_a_vocabulary_share_a_file():
     values = [b"paid", UNCERTAIN["nested colours"]]
-    bitmaps = [build_bitmap([b"paid"]), build_bitmap(values, None, [0, 1, 2])]
+    bitmaps = [plain_bitmap([b"paid"]), unthinned_bitmap(values, page_bounds=[0, 1, 2])]
     index = opened(b"".join(writer.encode_index(IDENTITY, bitmaps, {})))
     assert index.bitmaps() == bitmaps
     assert TextLookup([["oom"]]).places(index, [0, 1]) == [[ALL_PLACES], [0b10]]

@@ -18,11 +18,11 @@ from millstream_server.storage.sealed.jobs import (
 )
 from millstream_server.storage.sealed.manifest import (
     PAGE,
-    PAGES_FORMAT_VERSION,
     ParquetManifest,
     UndecodableBatch,
 )
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk, random_batches, replayed
+from tests.fakes.stored_segments import golden
 
 pytestmark = pytest.mark.slow
 
@@ -243,9 +243,7 @@ def test_a_manifest_that_lists_a_valid_batch_as_undecodable_is_rejected(monkeypa
 
 def test_a_file_in_an_earlier_format_is_rejected():
     disk = Disk()
-    assert "format" in rejection_of(
-        disk, disk.seal(BATCHES, format_version=PAGES_FORMAT_VERSION - 1)
-    )
+    assert "format 2" in rejection_of(disk, golden(disk, "format-2", 1200))
 
 
 def flip(disk, path, position):

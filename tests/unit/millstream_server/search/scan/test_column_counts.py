@@ -105,7 +105,7 @@ def test_summaries_decide_and_count_row_groups_as_the_parser_does(seed):
         table = extract(FIELDS[: random.choice((2, 9))], lines)
         row_groups.append(list(zip(times_ms, parsed(lines), strict=True)))
         values.append(summarize_values(table))
-        counts.append(summarize_counts(table, np.array(times_ms)))
+        counts.append(summarize_counts(table, np.array(times_ms), np.ones(len(times_ms))))
     values, counts = ValueSummaries(values), CountSummaries(counts)
     for _ in range(20):
         query = parse_query(text := odd_query(random, FIELDS[:4]))
@@ -124,7 +124,9 @@ def test_summaries_decide_and_count_row_groups_as_the_parser_does(seed):
 def test_summaries_answer_a_histogram_except_at_the_edge_of_its_time_range():
     table = extract(SUMMARIZED, Records(SHOP * 300))
     times_ms = np.arange(1800).reshape(3, 600) * 1000
-    summaries = CountSummaries([summarize_counts(table, part) for part in times_ms])
+    summaries = CountSummaries(
+        [summarize_counts(table, part, np.ones(len(part))) for part in times_ms]
+    )
     count = SearchCounting(fields=["service"], interval_ms=900_000)
     query = parse_query("level>=error")
     groups, done = count_summaries(summaries, np.ones(3, bool), query, count, range(5000, 10**9))
@@ -141,7 +143,7 @@ def test_summaries_exclude_the_row_groups_that_lack_a_value():
 def test_summaries_of_scattered_times_and_many_services_are_small_and_still_count_levels():
     values = [b'{"level":"INFO","service":"s%d"}' % number for number in range(5000)]
     table = extract(SUMMARIZED, Records(values))
-    data = summarize_counts(table, np.arange(5000) * 10**10)
+    data = summarize_counts(table, np.arange(5000) * 10**10, np.ones(5000))
     assert len(data) + len(summarize_values(table)) < 200
     count = SearchCounting(fields=["level"])
     groups, _ = count_summaries(CountSummaries([data]), np.ones(1, bool), None, count, ALL_TIMES)

@@ -236,11 +236,3 @@ def test_merges_keep_the_words_and_trims_and_erasures_remove_them():
         assert pages_with(rewritten, "killed") == []
         [other] = pages_with(rewritten, "oom")
         assert RARE[900] in other
-
-
-def test_the_format_of_release_0_5_has_neither_pages_nor_vocabularies():
-    disk = Disk(format_version=3, group_bytes=1 << 20)
-    source = disk.seal(Batches().add(values_with(RARE)))
-    sealed = disk.open(source)
-    assert sealed.groups[0].page_bounds == [0, LINES]
-    assert SearchIndex(disk.files.open(source.paths.index), sealed.id).vocabularies([0]) == [b""]

@@ -46,12 +46,13 @@ def reads(monkeypatch):
     return names
 
 
-def sealed(stored, folder, shop, batches, *, known=-1, old_format=None, **options):
-    """Seal with one of the registry's states, and then add the later schemas."""
-    shop.registry = shop.states[0 if old_format else known]
-    if old_format:
+def sealed(stored, folder, shop, batches, *, known=-1, is_old=False, **options):
+    """Seal with one of the registry's states, and then add the later schemas. An old file has no
+    notes on schemas."""
+    shop.registry = shop.states[0 if is_old else known]
+    if is_old:
         with without_notes():
-            log = stored(folder, batches, events=shop, format_version=old_format, **options)
+            log = stored(folder, batches, events=shop, **options)
     else:
         log = stored(folder, batches, events=shop, **options)
     shop.registry = shop.states[-1]
@@ -78,7 +79,7 @@ def unreadable_in(response):
 async def test_sealed_events_give_the_same_hits_counts_and_warnings(seed, tmp_path):
     random, shop = Random(seed), Shop()
     kinds = [random.sample(KINDS, random.choice((1, 1, 2, len(KINDS)))) for _ in range(10)]
-    age = [{}, {"known": random.randrange(5)}, {"old_format": 1 + seed // 3}][seed % 3]
+    age = [{}, {"known": random.randrange(5)}, {"is_old": True}][seed % 3]
     stored = (SealedLog, ArchivedLog)[seed % 2]
     log = sealed(stored, tmp_path, shop, shop.batches(random, kinds), group_bytes=1500, **age)
     for _ in range(12):
@@ -94,20 +95,16 @@ async def test_sealed_events_give_the_same_hits_counts_and_warnings(seed, tmp_pa
     assert age or not log.needs_refresh
 
 
-@pytest.mark.parametrize("old_format", [None, 1, 4])
+@pytest.mark.parametrize("is_old", [False, True])
 @pytest.mark.parametrize("kind", KINDS[:6])
-async def test_one_event_among_logs_is_found_once_its_schema_is_imported(
-    kind, old_format, tmp_path
-):
+async def test_one_event_among_logs_is_found_once_its_schema_is_imported(kind, is_old, tmp_path):
     random, shop = Random(kind), Shop()
     del shop.writers[1:]  # JSON would match even without its schema.
     contents = [
         shop.content(random, offset, kind if offset == 70 else "log") for offset in range(99)
     ]
     batches = [stored_batch([(offset, NOW_MS, *each) for offset, each in enumerate(contents)])]
-    log = sealed(
-        SealedLog, tmp_path, shop, batches, known=0, old_format=old_format, group_bytes=999
-    )
+    log = sealed(SealedLog, tmp_path, shop, batches, known=0, is_old=is_old, group_bytes=999)
     query = f"{'key' if 'key' in kind else 'customer'}=customer70@example.com"
     shop.registry = shop.states[0]
     assert not (await log.search(query)).hits
@@ -162,7 +159,7 @@ async def test_old_row_groups_of_logs_are_ruled_out_without_reading_a_row(
     has_schemas, tmp_path, reads
 ):
     shop = Shop()
-    log = sealed(SealedLog, tmp_path, shop, shop.batches(Random(1), [["log"]] * 9), old_format=4)
+    log = sealed(SealedLog, tmp_path, shop, shop.batches(Random(1), [["log"]] * 9), is_old=True)
     shop.registry = shop.states[-has_schemas]
     reads.clear()
     assert not (await log.search("nowhere-to-be-found")).hits
@@ -178,7 +175,7 @@ async def test_a_search_reports_old_records_with_a_schema_even_without_any_regis
 ):
     shop = Shop()
     batches = shop.batches(Random(1), [["log"], ["log", kind], ["log"]])
-    log = sealed(stored, tmp_path, shop, batches, old_format=4, group_bytes=1000)
+    log = sealed(stored, tmp_path, shop, batches, is_old=True, group_bytes=1000)
     shop.registry = shop.states[0]
     query = f"{'key' if 'key' in kind else 'customer'}=nobody-at-all"
     for request in ({}, {"count": {}}):
@@ -186,14 +183,11 @@ async def test_a_search_reports_old_records_with_a_schema_even_without_any_regis
 
 
 @pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
-@pytest.mark.parametrize("old_format", [1, 4])
-async def test_old_text_with_a_schema_is_reported_although_no_summary_shows_it(
-    old_format, stored, tmp_path
-):
+async def test_old_text_with_a_schema_is_reported_although_no_summary_shows_it(stored, tmp_path):
     shop = Shop()
     values = [shop.note({"customer": "customer1"}), HUGE]
     batches = [stored_batch([(n, NOW_MS, None, each, []) for n, each in enumerate(values)])]
-    log = sealed(stored, tmp_path, shop, batches, old_format=old_format, group_bytes=10**6)
+    log = sealed(stored, tmp_path, shop, batches, is_old=True, group_bytes=10**6)
     shop.registry = shop.states[0]
     assert unreadable_in(await assert_alike(log, "nowhere-to-be-found"))
 
@@ -202,7 +196,7 @@ async def test_old_text_with_a_schema_is_reported_although_no_summary_shows_it(
 async def test_a_count_of_old_keys_reports_those_with_a_schema(count, tmp_path):
     shop = Shop()
     records = [(0, NOW_MS, shop.note({"customer": "customer1"}), b"some line", [])]
-    log = sealed(SealedLog, tmp_path, shop, [stored_batch(records)], old_format=4)
+    log = sealed(SealedLog, tmp_path, shop, [stored_batch(records)], is_old=True)
     shop.registry = shop.states[0]
     assert unreadable_in(await assert_alike(log, "", count=count))
 
@@ -215,7 +209,7 @@ async def test_a_count_of_old_keys_reports_those_with_a_schema(count, tmp_path):
 async def test_old_logs_give_no_warning_without_any_registry(line, is_read, tmp_path, reads):
     shop = Shop()
     batches = [stored_batch([(n, NOW_MS, b"web-1", line, []) for n in range(3)])]
-    log = sealed(SealedLog, tmp_path, shop, batches, old_format=4)
+    log = sealed(SealedLog, tmp_path, shop, batches, is_old=True)
     shop.registry = shop.states[0]
     reads.clear()
     assert not (await log.search("nowhere-to-be-found")).progress.warnings
@@ -225,19 +219,19 @@ async def test_old_logs_give_no_warning_without_any_registry(line, is_read, tmp_
 
 async def test_an_erasure_reports_old_text_with_a_schema_even_without_any_registry(tmp_path):
     shop = Shop()
-    log = sealed(SealedLog, tmp_path, shop, shop.batches(Random(1), [["note"]]), old_format=4)
+    log = sealed(SealedLog, tmp_path, shop, shop.batches(Random(1), [["note"]]), is_old=True)
     shop.registry = shop.states[0]
     request = pb.SearchSpanRequest(erasure={"query": '"nobody"'}, end_offset=30, erasure_matches={})
     assert "not registered" in (await log.search_chunk(None, request)).unreadable.reason
 
 
-@pytest.mark.parametrize("age", [{"known": 0}, {"known": -1}, {"old_format": 4}])
+@pytest.mark.parametrize("age", [{"known": 0}, {"known": -1}, {"is_old": True}])
 async def test_keys_that_are_random_numbers_need_no_examination(age, tmp_path, reads):
     random, shop = Random(1), Shop()
     keys = [random.getrandbits(48).to_bytes(8) for _ in range(400)]
     batches = [stored_batch([(n, NOW_MS, key, b"some line", []) for n, key in enumerate(keys)])]
     log = sealed(SealedLog, tmp_path, shop, batches, group_bytes=10**6, **age)
-    if "old_format" in age:  # Only a read of its keys can show that they name no schema.
+    if "is_old" in age:  # Only a read of its keys can show that they name no schema.
         shop.registry = shop.states[0]
     reads.clear()
     assert not (await log.search("nowhere-to-be-found")).hits
