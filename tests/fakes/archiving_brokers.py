@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from millstream_metadata.commands.apply import apply_entry
 from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import ClusterDefaults
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_metadata.topics.tiering import marked
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import MetadataEntry
@@ -79,7 +79,7 @@ class ArchivingBrokers:
     def __init__(self, path: Path, bucket: MemoryBucket | None = None) -> None:
         self.path, self.bucket, self.disk = path, bucket or MemoryBucket(), _Disk()
         self.metadata = _Metadata()
-        self.metadata.change(replace(self.metadata.image, metadata_version=ARCHIVE_VERSION))
+        self.metadata.change(replace(self.metadata.image, metadata_version=LATEST_VERSION))
         self.nodes: dict[int, BrokerNode] = {}
         self.lines: list[str] = []
 

@@ -1,10 +1,12 @@
 """Brokers on loopback for the tests of streams and calls."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
 
+from millstream_server.sealing.broker.scheduler import SealingScheduler
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 
@@ -12,6 +14,12 @@ from tests.fakes.cluster import FakeMetadata
 @pytest.fixture
 def metadata() -> FakeMetadata:
     return FakeMetadata()
+
+
+@pytest.fixture
+def manual_sealing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keeps the brokers from sealing any segment by themselves."""
+    monkeypatch.setattr(SealingScheduler, "watch", lambda _: asyncio.Event().wait())
 
 
 @pytest.fixture

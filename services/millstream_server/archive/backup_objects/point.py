@@ -84,7 +84,7 @@ class SchemasBackup(Struct, frozen=True):
 class PointPosition(Struct, frozen=True):
     """Orders the points of one backup, whose times decrease if the clock jumps back."""
 
-    # Zero: there is no point, or a release up to 0.5.0 has reported only its time.
+    # Zero: there is no point, or a release up to 0.5.0 has stored only its time.
     sequence: int
     cut_ms: int
 

@@ -69,7 +69,7 @@ class ManifestSpan(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=Tr
     append_timestamp_ms: int
     # No record sorts before this time in a search. None if that is unknown.
     oldest_ms: int | None
-    # The periods in which the records sort. Release 0.6.0 drops them when it writes a manifest.
+    # The periods in which the records sort. Empty in a manifest of release 0.6.0 or older.
     periods_ms: Periods = ()
 
 

@@ -15,7 +15,6 @@ import msgspec
 import structlog
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.loader import ManifestLoader
 from millstream_server.archive.manifests.names import cluster_folder, root_of
@@ -205,7 +204,7 @@ class ArchiveBinding:
             raise startup_error(self.problem)
 
     async def run(self) -> None:
-        """Bind the cluster as soon as its metadata version allows, and keep checking the marker."""
+        """Bind the cluster to the archive, and keep checking the marker."""
         while True:
             if self._cluster.image.archive.archive_id or self._cluster.in_session():
                 await self.check()
@@ -253,7 +252,7 @@ class ArchiveBinding:
                 self._has_spare_marker = False
             elif self._has_spare_marker:  # Another broker's marker won.
                 self._has_spare_marker = bool(await self.store.delete([key]))
-        elif image.metadata_version >= ARCHIVE_VERSION:
+        else:
             self._has_spare_marker = True
             await self._put_marker(self._own_id)
             try:

@@ -4,7 +4,6 @@ import asyncio
 
 import structlog
 
-from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ImportBackup
 from millstream_server.archive.backup_objects import points
@@ -106,9 +105,6 @@ class BackupImport:
         )
         if (running := sum(node.may_lead for node in image.nodes.values())) < needed:
             return f"{running} of {needed} brokers are running: start more, or set restore.brokers"
-        if image.metadata_version < BACKUP_VERSION:
-            limits = "; ".join(map(str, self._controller.version_limits()))
-            return f"it needs metadata version {BACKUP_VERSION}: {limits}"
         # Replicas must know from the start whether their topic is tiered.
         if config.defaults.has_archive and not image.archive.archive_id:
             return "no broker has been able to use archive.url yet"

@@ -14,12 +14,6 @@ from millstream_metadata.clock.state import jump_records
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.default_retention import LOG_RETENTION_MS, OFFSETS_RETENTION_MINUTES
 from millstream_metadata.image import ERASURES_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
-from millstream_metadata.metadata_version import (
-    SCHEMAS_VERSION,
-    TRACES_VERSION,
-    check_allowed,
-    check_clock_jumps_allowed,
-)
 from millstream_metadata.security_records import snapshot_of
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
@@ -62,10 +56,6 @@ class ClusterImport:
 
     def requests(self, image: Image) -> Iterator[controller_pb.ExecuteRequest]:
         """Yield the writes in order. After a failure, all of them can be executed again."""
-        if self._clock_jumps:
-            check_clock_jumps_allowed(image.metadata_version)
-        if self.original.schemas.revision:
-            check_allowed("backups with schemas", SCHEMAS_VERSION, image.metadata_version)
         request = controller_pb.ExecuteRequest
         origin = self._origin(image)
         yield request(change_backups=pb.ChangeBackups(origin=origin))
@@ -155,11 +145,7 @@ class ClusterImport:
             retention=self._retention(),
             erasures=self._erasures(image),
             clock_jumps=jump_records(self._clock_jumps),
-            initial_metadata_version=(
-                self.original.initial_metadata_version
-                if image.metadata_version >= TRACES_VERSION
-                else 0
-            ),
+            initial_metadata_version=self.original.initial_metadata_version,
         )
 
     def _end_offsets(self, topic: TopicState) -> list[int]:

@@ -52,8 +52,8 @@ class Cut(Struct, frozen=True, kw_only=True):
     erasure: int
     metadata: bytes
     topics: tuple[CutTopic, ...]
-    # The ids of all erasures, oldest first. None: the broker has version 0.4.0.
-    erasure_ids: tuple[bytes, ...] | None = None
+    # The ids of all erasures, oldest first.
+    erasure_ids: tuple[bytes, ...] = ()
     # The ids of all deleted topics. None: the broker does not know all of them.
     former_topic_ids: tuple[bytes, ...] | None = None
     # The jumps of the cluster's clock before ``cut_ms``, and whether some may be missing. They

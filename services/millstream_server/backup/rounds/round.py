@@ -68,7 +68,7 @@ class CopyTask(Struct, frozen=True):
     force: bool = False
     # False if the continuous backup must add no references to the archive's segments.
     may_share: bool = True
-    # The estimated size of the new records. None: there is no log, or the driver is older.
+    # The estimated size of the new records. None if there is no log.
     backlog_bytes: int | None = None
 
     def plan(self, common: CopyPlan) -> CopyPlan:

@@ -29,6 +29,4 @@ def has_foreign_erasure(point: BackupPoint, cut: Cut) -> bool:
     except CorruptImageError, NewerMetadataError:
         erasures = {}
     ids = tuple(erasure.erasure_id for erasure in erasures.values())
-    if cut.erasure_ids is None:
-        return len(ids) > cut.erasure
     return ids != cut.erasure_ids[: len(ids)]

@@ -12,7 +12,6 @@ from functools import partial
 
 import structlog
 
-from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -104,6 +103,7 @@ class SealingScheduler:
         self._context = replicas.context
         self._thread = thread
         self._rewriter = rewriter
+        self._leaders = leaders
         self._backlog = backlog
         self._lasting_backlog = lasting_backlog
         self._interval_ms = min(_INTERVAL_MS_MAX, replicas.context.config.seal_ms // 4)
@@ -125,11 +125,9 @@ class SealingScheduler:
 
     async def watch(self) -> None:
         """Inspect the logs periodically until the task is cancelled."""
-        context = self._context
         while True:
             await asyncio.sleep(self._interval_ms / 1000)
-            if context.cluster.image.metadata_version >= SEALING_VERSION:
-                await self._inspect_all()
+            await self._inspect_all()
 
     async def _inspect_all(self) -> None:
         clock = self._context.clock
@@ -180,7 +178,7 @@ class SealingScheduler:
     ) -> bool:
         return (
             watched.waits.delays(kind, self._context.clock.monotonic_ms() - grace_ms)
-            and self._mirror.leader_of(watched.replica.log) is not None
+            and self._leaders.files_of(watched.replica.log) is not None
         )
 
     def _due_for_inspection(self) -> list[_WatchedReplica]:

@@ -123,11 +123,6 @@ def test_a_large_schema_does_not_share_an_entry():
     assert imported(plan_of(image)).schemas.schemas == image.schemas.schemas
 
 
-def test_a_backup_with_schemas_is_not_imported_below_their_metadata_version():
-    with pytest.raises(ServiceError, match="backups with schemas need metadata version 17"):
-        next(plan_of(original()).requests(replace(empty(), metadata_version=16)))
-
-
 def test_the_names_of_former_local_users_are_imported():
     change = {"acls": [{"principal": "User:former"}], "local_names": ["former"]}
     image = original(images.command(change_security=change))

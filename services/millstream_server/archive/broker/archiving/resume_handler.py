@@ -52,7 +52,6 @@ class ResumeHandler:
                 ),
                 caller,
                 context.config.forward_timeout_ms / 1000,
-                if_unimplemented=f"broker {leader_id} runs a version that has no archive",
             )
             return await unless_fenced(call, leader_id, lambda: routing.image)
         if self._archiver is None:

@@ -10,7 +10,6 @@ from typing import NamedTuple
 from millstream.shared.units.formats import format_duration, format_timestamp
 from millstream.shared.wording import counted, format_size
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, lacks_default_tiering
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
 from millstream_server.archive.broker.monitoring.progress import COPY_ADVICE, SHARED_DISK_ADVICE
@@ -55,13 +54,7 @@ def archive_findings(
 def _check_settings(image: Image, reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:
     ids_by_url = _ids_by(reports, lambda report: report.url.rstrip("/"))
     lacking_ids = ids_by_url.pop("", ())
-    if ids_by_url and image.metadata_version < ARCHIVE_VERSION:
-        text = (
-            f"nothing is archived below metadata version {ARCHIVE_VERSION}: finish the upgrade, "
-            "and remove metadata.version.max"
-        )
-        yield Finding(FindingCode.ARCHIVE_AWAITS_UPGRADE, Severity.WARNING, text)
-    elif lacking_ids and (ids_by_url or has_tiered_topics(image)):
+    if lacking_ids and (ids_by_url or has_tiered_topics(image)):
         text = (
             f"{nodes_are(lacking_ids, 'broker')} running without archive.url, and can neither "
             "upload nor read archived records: set it to "

@@ -15,7 +15,6 @@ import structlog
 from millstream.shared.backoff import Backoff
 from millstream.shared.wording import counted
 from millstream.v1.monitoring_service_pb2 import RestorableTopic
-from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.archive.broker.state.context import ArchiverContext
@@ -127,14 +126,13 @@ class BackupDriver:
         timer.cancel()
 
     @property
-    def _is_possible(self) -> bool:
-        image = self._cluster.image
-        return bool(image.archive.archive_id) and image.metadata_version >= BACKUP_VERSION
+    def _has_archive(self) -> bool:
+        return bool(self._cluster.image.archive.archive_id)
 
     @property
     def _is_driving(self) -> bool:
         is_chosen = self._context.maintainer_id == self._context.broker.node_id
-        return is_chosen and self._is_possible and self._cluster.in_session()
+        return is_chosen and self._has_archive and self._cluster.in_session()
 
     async def _step(self) -> None:
         self._observe()
@@ -155,7 +153,7 @@ class BackupDriver:
     def _observe(self) -> None:
         wall_ms = self._clock.wall_ms()
         commit = self._cluster.image.backups.commit
-        if self._interval_ms and self._is_possible and self._progress.expected_since_ms is None:
+        if self._interval_ms and self._has_archive and self._progress.expected_since_ms is None:
             self._progress.expected_since_ms = wall_ms
         self._schedule.observe(commit, wall_ms=wall_ms, now_ms=self._clock.monotonic_ms())
 

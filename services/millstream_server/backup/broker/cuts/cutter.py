@@ -13,7 +13,6 @@ from random import Random
 from msgspec.structs import replace
 
 from millstream_metadata.image import Image, NodeState, TopicState
-from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import capture_service_pb2 as pb
 from millstream_server.backup.broker.rules.cuts import (
@@ -63,7 +62,6 @@ class ClusterCutter:
         cut_id = self._random.randbytes(16)
         now = self._context.clock.timeline()
         image = await self._cluster.read_barrier()
-        check_backups_allowed(image.metadata_version)
         if image.backups.is_importing:
             raise ServiceError(Reason.UNAVAILABLE, "the cluster is still being restored")
         if not is_final:

@@ -5,7 +5,6 @@ from random import Random
 from msgspec import json
 
 from millstream.v1 import backup_service_pb2 as pb
-from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, BackupDestination
 from millstream_server.archive.manifests.names import cluster_folder, root_of
@@ -26,7 +25,6 @@ async def begin(
     config = context.config.archive
     url = request.url
     image = await cluster.read_barrier()
-    check_backups_allowed(image.metadata_version)
     is_archive = not url or _location(url) == (parse_url(config.url) if config.url else None)
     if is_archive and not (url and request.is_separate):
         return await _back_up_to_archive(context, request)

@@ -8,11 +8,6 @@ from millstream.v1 import restore_service_pb2 as pb
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.decisions.topics import check_restorable
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import (
-    SCHEMAS_VERSION,
-    check_allowed,
-    check_backups_allowed,
-)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic, ExecuteRequest
@@ -41,7 +36,6 @@ async def restore_topic(
 ) -> pb.RestoreTopicResponse:
     """Create the topic. Raises ServiceError."""
     image = await context.cluster.read_barrier()
-    check_backups_allowed(image.metadata_version)
     url = request.url or (image.backups.origin.url if image.backups.origin else "")
     restore_from = partial(_restore, context, confirm, request, caller)
     missing = ""
@@ -199,10 +193,7 @@ async def _schema_changes(
     if image.topic_ids.get(creation.name) == creation.attachment.topic_id:
         return []  # This is a retry, whose first attempt has succeeded.
     check_restorable(image, creation)
-    changes = await run_job(context.reads, partial(schemas.changes, image.schemas))
-    if changes:
-        check_allowed("topics with schemas", SCHEMAS_VERSION, image.metadata_version)
-    return changes
+    return await run_job(context.reads, partial(schemas.changes, image.schemas))
 
 
 async def _add_schemas(

@@ -10,7 +10,6 @@ these objects with the archive's segments.
 from msgspec.structs import replace
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import UNSHARED_BACKUP_VERSION
 from millstream_server.archive.backup_objects.point import backups_by_key
 from millstream_server.backup.broker.rules.commits import PublishedPoint, is_unpinned
 from millstream_server.backup.rounds.cut import CutPartition
@@ -71,9 +70,7 @@ class RoundDrafts:
         return is_unpinned(self._before, image, key, self._epochs.get(key))
 
     def _can_avoid_sharing(self, image: Image, key: LogKey, captured: CutPartition) -> bool:
-        if not self._avoids_sharing or image.metadata_version < UNSHARED_BACKUP_VERSION:
-            return False
-        if not self._committed or image.archive.pointer(*key) is None:
+        if not self._avoids_sharing or not self._committed or image.archive.pointer(*key) is None:
             return False
         committed = self._committed.get(key)
         record_count = captured.end_offset - (committed.end_offset if committed else 0)

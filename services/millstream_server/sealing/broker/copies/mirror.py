@@ -12,7 +12,6 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
-from millstream_metadata.metadata_version import SEALED_COPIES_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import sealed_copy_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
@@ -68,15 +67,9 @@ class SegmentMirror:
         # The monotonic time of each leader's latest timeout, by its node id.
         self._timed_out_ms: dict[int, int] = {}
 
-    def leader_of(self, log: Log) -> LeaderFiles | None:
-        """Return the files that a log may copy, or None if it seals for itself."""
-        if self._context.cluster.image.metadata_version < SEALED_COPIES_VERSION:
-            return None
-        return self._leaders.files_of(log)
-
     async def rewrite(self, replica: Replica, plan: SealPlan, waits: CopyWaits) -> bool:
         """Copy or run a planned rewrite, or begin to wait. Return True if the log has changed."""
-        leader = self.leader_of(replica.log) if plan.kind in _COPIED_KINDS else None
+        leader = self._leaders.files_of(replica.log) if plan.kind in _COPIED_KINDS else None
         outcome = plan if leader is None else await self._follow(replica, plan, leader, waits)
         if isinstance(outcome, bool):
             return outcome

@@ -9,20 +9,18 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from millstream_metadata.image import EMPTY_IMAGE
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.names import root_of
 from millstream_server.archive.marker.binding import ArchiveBinding, marker_key
 from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
-from tests.waiting import until
 
 
 class Cluster:
     """Metadata in which the first proposed marker wins."""
 
-    def __init__(self, version=ARCHIVE_VERSION):
-        self.image = replace(EMPTY_IMAGE, cluster_id="c", metadata_version=version)
+    def __init__(self):
+        self.image = replace(EMPTY_IMAGE, cluster_id="c")
         self.bucket = MemoryBucket()
         self.loses_responses = False
 
@@ -112,14 +110,3 @@ async def test_an_archive_that_rejects_writes_is_reported_and_stays_readable():
     assert (restarted.usable, restarted.problem.cause) == (True, StoreErrorCause.FULL)
     await restarted.check()
     assert restarted.problem is None
-
-
-async def test_a_cluster_is_bound_when_its_upgrade_finishes():
-    cluster = Cluster(ARCHIVE_VERSION - 1)
-    broker = cluster.broker()
-    running = asyncio.create_task(broker.run())
-    await broker.check_at_startup()
-    assert (broker.usable, cluster.bucket.objects) == (False, {})
-    cluster.image = replace(cluster.image, metadata_version=ARCHIVE_VERSION)
-    await until(lambda: broker.usable)
-    running.cancel()

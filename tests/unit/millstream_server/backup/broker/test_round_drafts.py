@@ -16,13 +16,13 @@ DRAFT = backup_to(5)
 TASK = CopyTask(KEY, "logs", DRAFT, leader_id=1)
 
 
-def in_epoch(epoch, version=16):
+def in_epoch(epoch):
     image = ArchiveMetadata().create("logs").image
     topic = image.topic("logs")
     partition = replace(topic.partitions[0], leader_id=1, leader_epoch=epoch)
     topics = {KEY.topic_id: replace(topic, partitions=(partition,))}
     archive = ArchiveState(pointers={KEY: "a pointer"})
-    return replace(image, topics=topics, archive=archive, metadata_version=version)
+    return replace(image, topics=topics, archive=archive)
 
 
 def new_round(follows_failover):
@@ -62,10 +62,8 @@ def test_a_leader_whose_unshared_copy_failed_shares_again_and_must_stay_the_lead
     assert drafts.is_unpinned(in_epoch(2), KEY)
 
 
-@pytest.mark.parametrize(
-    ("version", "end_offset", "lost"), [(15, 10, ()), (16, 10**6, ()), (16, 10, ("an object",))]
-)
-def test_older_leaders_large_backlogs_and_repairs_always_share(version, end_offset, lost):
+@pytest.mark.parametrize(("end_offset", "lost"), [(10**6, ()), (10, ("an object",))])
+def test_large_backlogs_and_repairs_always_share(end_offset, lost):
     drafts = new_round(follows_failover=True)
     captured = replace(LED, end_offset=end_offset)
-    assert drafts.prepared(in_epoch(1, version), replace(TASK, lost=lost), captured).may_share
+    assert drafts.prepared(in_epoch(1), replace(TASK, lost=lost), captured).may_share

@@ -55,7 +55,7 @@ def workers():
 
 
 @pytest.fixture
-async def node(start_broker, workers):
+async def node(manual_sealing, start_broker, workers):
     """The leader of "logs", whose records are sealed, and of "plain", whose records are cold."""
     node = await start_broker()
     context = node.app.replicas.context

@@ -1,7 +1,6 @@
 """A replica that lacks sealed records copies the leader's files.
 
-The cluster's metadata version is too low for sealing, so only the tests seal segments. A follower's
-sealed segments must therefore be copies.
+Only the tests seal segments, so a follower's sealed segments must be copies.
 """
 
 import asyncio
@@ -35,7 +34,7 @@ from tests.fakes.sealing import AT_ONCE, seal
 from tests.fakes.transactional_logs import committed_rows, marker, transactional
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("manual_sealing")]
 
 SEGMENT_RECORDS = 10
 ERASED = ErasedOffsets([ErasedRun(3, 4, leader_epoch=1)])

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from millstream_metadata.metadata_version import SEALED_COPIES_VERSION, SEALING_VERSION
 from millstream_server.broker.resources.disk_shares import tight_below_bytes
 from millstream_server.sealing.broker import backlog, scheduler
 from tests.fakes.broker_node import BrokerNode, with_config
@@ -17,7 +16,6 @@ from tests.sealing import until_sealed
 from tests.unit.millstream_server.sealing.broker.test_sealing import (
     MIB,
     SizedDisk,
-    set_version,
     write,
 )
 from tests.waiting import LIMIT_S, until
@@ -39,7 +37,6 @@ def disk() -> SizedDisk:
 async def node(
     metadata: FakeMetadata, disk: SizedDisk, tmp_path: Path
 ) -> AsyncIterator[BrokerNode]:
-    set_version(metadata, SEALING_VERSION)
     node = BrokerNode(metadata, tmp_path / "node-1", config=CONFIG, files=disk)
     await node.start()
     yield node
@@ -111,7 +108,6 @@ async def test_a_growing_backlog_is_reported_with_its_partition(node, worker, mo
 
 async def test_the_backlog_of_a_waiting_follower_is_not_its_own(metadata, monkeypatch):
     monkeypatch.setattr(scheduler, "_INTERVAL_MS_MAX", 10)
-    set_version(metadata, SEALED_COPIES_VERSION)
     leader, follower = (
         BrokerNode(metadata, Path("/data"), node_id=node_id, files=MemoryFiles())
         for node_id in (1, 2)

@@ -1,14 +1,11 @@
 """A broker seals and merges its logs in the background."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from random import Random
 
 import pytest
-from msgspec.structs import replace
 
-from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.broker import scheduler
 from millstream_server.storage.log.log import Log
@@ -42,15 +39,10 @@ def disk() -> SizedDisk:
 async def node(
     metadata: FakeMetadata, disk: SizedDisk, tmp_path: Path
 ) -> AsyncIterator[BrokerNode]:
-    set_version(metadata, SEALING_VERSION)
     node = BrokerNode(metadata, tmp_path / "node-1", config=CONFIG, files=disk)
     await node.start()
     yield node
     await node.stop()
-
-
-def set_version(metadata: FakeMetadata, version: int) -> None:
-    metadata.change(replace(metadata.image, metadata_version=version))
 
 
 async def write(node: BrokerNode, topic: str, lines: list[bytes] = LINES, **configs: str) -> Log:
@@ -82,16 +74,6 @@ async def test_log_topics_and_topics_with_the_setting_are_sealed(node: BrokerNod
     on_disk = node.scrape("millstream_sealed_disk_bytes")
     assert 0 < on_disk < node.scrape("millstream_sealed_record_bytes")
     await until(lambda: node.scrape("millstream_seal_backlog_bytes") == 0)
-
-
-async def test_existing_segments_are_sealed_once_the_upgrade_is_final(node: BrokerNode) -> None:
-    set_version(node.metadata, SEALING_VERSION - 1)
-    for _ in range(3):
-        log = await write(node, "logs", segment_bytes="65536")
-    await asyncio.sleep(0.2)
-    assert (log.segment_count, log.sealer.has_sealed) == (3, False)
-    set_version(node.metadata, SEALING_VERSION)
-    await until_sealed(log)
 
 
 async def test_idle_logs_take_turns_in_being_checked(

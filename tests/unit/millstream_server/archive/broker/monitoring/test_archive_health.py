@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from millstream.v1.monitoring_service_pb2 import ArchiveState
 from millstream_metadata.backup_state import BackupState
 from millstream_metadata.image import Image, TopicState
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics import tiering
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, BackupDestination
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
@@ -16,7 +15,6 @@ from millstream_server.broker.features.archive import ArchiveStatus
 
 TIERED = tiering.marked({"remote.storage.enable": "true"})
 IMAGE = Image(
-    metadata_version=ARCHIVE_VERSION,
     topics={
         name.encode(): TopicState(name, name.encode(), False, TIERED, ())
         for name in ("logs", "hidden")
@@ -60,11 +58,6 @@ def test_different_urls_are_reported_although_each_is_usable():
     assert findings(report(), report("file:///copy"), report())["MISMATCH"].startswith(
         "brokers 1 and 3 are using file:///a, and broker 2 is using file:///copy"
     )
-
-
-def test_an_unfinished_upgrade_is_reported_instead_of_the_old_brokers():
-    image = Image(metadata_version=ARCHIVE_VERSION - 1)
-    assert findings(report(), NO_ARCHIVE, image=image).keys() == {"AWAITS_UPGRADE"}
 
 
 def test_an_outage_gives_its_cause_once_and_sums_up_the_backlog():

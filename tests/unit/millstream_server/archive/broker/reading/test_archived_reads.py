@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.archive import ArchiveState
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.broker.reading.reads import ArchivedReads
 from millstream_server.archive.manifests.changes import ManifestChange, ManifestLimits
@@ -175,7 +174,6 @@ class Tiered:
 async def archived(start_broker, metadata, tmp_path, monkeypatch):
     """All records are in both tiers."""
     monkeypatch.setattr(TransactionCoordinators, "join", ScriptedJoins().join)
-    metadata.change(replace(metadata.image, metadata_version=ARCHIVE_VERSION))
     node = await start_broker()
     with closing(ThreadExecutor("cache", asyncio.get_running_loop())) as thread:
         tiered = Tiered(node, tmp_path, thread)

@@ -5,12 +5,10 @@ from pathlib import Path
 
 import grpc
 import pytest
-from msgspec.structs import replace
 
 from millstream.record import build_batch, encode_records
 from millstream.record.compression import ZSTD, compress
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_metadata.metadata_version import SEALED_COPIES_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import sealed_copy_service_pb2 as copy_pb
 from millstream_protocol.v1.sealed_copy_service_pb2_grpc import SealedCopyServiceStub
@@ -120,10 +118,6 @@ class Cluster:
     def __init__(self, metadata: FakeMetadata) -> None:
         self.metadata = metadata
         self.brokers: list[Broker] = []
-        self.set_version(SEALED_COPIES_VERSION)
-
-    def set_version(self, version: int) -> None:
-        self.metadata.change(replace(self.metadata.image, metadata_version=version))
 
     async def add(
         self, node_id: int, seal_ms: int = PATIENT_MS, files: MemoryFiles | None = None
@@ -425,18 +419,6 @@ async def test_a_follower_does_not_wait_while_its_disk_is_tight(
     monkeypatch.setattr(type(disk), "is_tight", property(lambda each: each is disk))
     await follower.roll()
     await assert_sealed_itself(follower, LINES, late=1)
-
-
-async def test_a_follower_seals_itself_until_the_upgrade_is_final(cluster: Cluster) -> None:
-    cluster.set_version(SEALED_COPIES_VERSION - 1)
-    leader, follower = await cluster.start_with_sealed_leader()
-    await follower.roll()
-    await assert_sealed_itself(follower, LINES)
-    cluster.set_version(SEALED_COPIES_VERSION)
-    await cluster.write()
-    await leader.seal()
-    await follower.roll()
-    await until(lambda: follower.copies() == {"copied": 1})
 
 
 async def test_a_follower_abandons_its_download_from_a_deposed_leader(

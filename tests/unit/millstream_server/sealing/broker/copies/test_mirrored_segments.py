@@ -3,7 +3,6 @@
 from collections import Counter
 from types import SimpleNamespace
 
-from millstream_metadata.metadata_version import SEALED_COPIES_VERSION
 from millstream_protocol.v1 import sealed_copy_service_pb2 as pb
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.sealing.broker.copies.mirror import SegmentMirror
@@ -34,7 +33,6 @@ class Follower:
 
     async def seal(self, stable_offset=END_OFFSET):
         context = SimpleNamespace(
-            cluster=SimpleNamespace(image=SimpleNamespace(metadata_version=SEALED_COPIES_VERSION)),
             clock=ManualClock(),
             config=BrokerConfig(),
             counters=SimpleNamespace(sealed_copies=Counter()),
