@@ -9,12 +9,9 @@ import re
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from millstream.shared.wording import shortened
-
-if TYPE_CHECKING:
-    from rich.style import Style
 
 # Styles in rich's notation. Spaces combine them.
 PLAIN = ""
@@ -87,15 +84,16 @@ def painted(fragments: Iterable[Fragment], color: bool) -> str:
             runs[-1] = Fragment(runs[-1].text + fragment.text, fragment.style)
         elif fragment.text:
             runs.append(fragment)
-    texts = (_parsed(style).render(text) if color and style else text for text, style in runs)
+    texts = (text.join(_escapes(style)) if color and style else text for text, style in runs)
     return "".join(texts).rstrip(" ")
 
 
 @cache
-def _parsed(style: str) -> "Style":
+def _escapes(style: str) -> list[str]:
+    """Return the sequences before and after a styled text, so that rich runs once per style."""
     from rich.style import Style
 
-    return Style.parse(style)
+    return Style.parse(style).render(" ").split(" ")
 
 
 def words(fragments: Iterable[Fragment]) -> Iterator[list[Fragment]]:
