@@ -133,6 +133,7 @@ def test_an_invalid_yaml_value_is_reported_with_its_cause(entry, typed, cause):
         ("topics:\n- name: é".encode("cp1252"), "f is not UTF-8"),
         ("topics: []".encode("utf-16-le"), "f is not UTF-8"),
         (b"topics: []\n---\nusers: []", "line 2: expected a single document"),
+        ("topics:\n- name:\xa0a\n  partitions: 1".encode(), "line 2 has a no-break space"),
         (b"topics: &a [*a]", "Expected `object`"),
         (b"topics: [{<<: {name: a, name: b}}]", "duplicate key"),
         (b"topics: [{<<: {partitions: 1}, name: a, name: b}]", "duplicate key"),
@@ -259,6 +260,7 @@ def test_the_last_of_two_values_applies_with_a_warning(key, form, typed, saved, 
         ("properties", rf"KEY={SECRET}\.", "two backslashes"),
         ("properties", rf"KEY=\users{SECRET}", "two backslashes"),
         ("toml", f"KEY = x{SECRET}", "quotes"),
+        ("toml", "KEY =\xa0'a'", "no-break space"),
         ("toml", "KEY = 010", "leading zero"),
         ("toml", "KEY = \u201ca\u201d", "straight quotes"),
     ],
@@ -298,6 +300,12 @@ def test_a_client_is_warned_about_a_synonym_and_keeps_a_password_that_is_a_numbe
     found = read_properties_file(saved("f.toml", "linger.ms = 1\nlinger_ms = 2\npassword = 1.10"))
     assert found["password"] == "1.10"
     assert "linger_ms is set more than once" in caplog.text
+
+
+def test_quotes_in_properties_stay_with_a_warning_that_hides_the_value(saved, caplog):
+    path = saved("f.properties", f'password="{SECRET}"')
+    assert read_properties_file(path) == {"password": f'"{SECRET}"'}
+    assert caplog.messages == [f"warning: {path}, line 1: the quotes are part of the value"]
 
 
 def test_two_variables_for_one_setting_cause_a_warning(caplog):

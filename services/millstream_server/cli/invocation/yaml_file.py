@@ -16,6 +16,7 @@ from ruamel.yaml.nodes import MappingNode, ScalarNode
 from ruamel.yaml.reader import ReaderError
 
 from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.runtime.text.settings_files import no_break_space_note
 
 _UNKNOWN_KEY = re.compile(r"Object contains unknown field `(.*?)`(?: - at `(\$[^`]*)`)?", re.DOTALL)
 # A longer key may contain its value, as in ``{url:https://...}``.
@@ -89,8 +90,9 @@ def _load(content: bytes, source: str) -> Any:
             start = f" in line {error.context_mark.line + 1}" if error.context_mark else ""
             problem = f"{error.context}{start}, {problem}"
         advice = "" if isinstance(error, _DuplicateKeyError) else f"; {_SYNTAX_ADVICE}"
+        note = no_break_space_note(content.decode(errors="replace"))
         place = f"{source}, line {error.problem_mark.line + 1}"
-        raise UsageError(f"{place}: {problem}{advice}") from None
+        raise UsageError(f"{place}: {problem}{note}{advice}") from None
     except ReaderError as error:
         raise UsageError(
             f"{source} is not UTF-8 text: {error.reason} at position {error.position}"

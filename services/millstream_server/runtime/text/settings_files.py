@@ -15,6 +15,7 @@ from millstream.shared.text_files import decode_text
 _log = logging.getLogger(__name__)
 # To Java, every line is a setting. Here, a space is a separator only after a dotted name.
 _NAMED_VALUE = re.compile(r"\s*+(?:[\w.-]++\s*+[=:]|[\w-]++\.[\w.-]++[ \t]++\S)", re.ASCII)
+_IN_QUOTES = re.compile(r"""(["']).*\1""")
 _ESCAPE = re.compile(r"\\(?:[\\:=#! \"'tnrf\n]|u[0-9a-fA-F]{4}|\Z)")
 
 
@@ -49,10 +50,20 @@ def parse_settings(
     return settings
 
 
-@cache  # A command may read its settings several times.
 def warn_about_duplicate(place: str, name: str) -> None:
     """Warn that the value at a place replaces an earlier value of the same setting."""
-    _log.warning("warning: %s: %s is set more than once, and the last value applies", place, name)
+    _warn(place, f"{name} is set more than once, and the last value applies")
+
+
+def no_break_space_note(text: str) -> str:
+    """Return an addition to a syntax error, for the one cause that an editor does not show."""
+    before, space, _ = text.partition("\xa0")
+    return space and f"; line {before.count('\n') + 1} has a no-break space (U+00A0)"
+
+
+@cache  # A command may read its settings several times.
+def _warn(place: str, problem: str) -> None:
+    _log.warning("warning: %s: %s", place, problem)
 
 
 def _toml_table(text: str, parse_float: Callable[[str], object]) -> dict[str, Any]:
@@ -60,9 +71,9 @@ def _toml_table(text: str, parse_float: Callable[[str], object]) -> dict[str, An
         return tomllib.loads(text, parse_float=parse_float)
     except tomllib.TOMLDecodeError as error:
         raise ValueError(
-            f"{error}. In TOML, each key appears once, a text such as '30d' needs straight quotes, "
-            "a number has no leading zero, and a switch is true or false. For key=value lines, the "
-            "file's name must end in .properties"
+            f"{error}{no_break_space_note(text)}. In TOML, each line is a [table], a # comment or "
+            "key = value, each key appears once, a text such as '30d' needs straight quotes, and a "
+            "number has no leading zero. For Java's format, the file's name must end in .properties"
         ) from None
 
 
@@ -82,11 +93,15 @@ def _properties(text: str, source: str) -> Iterator[Setting]:
         for element in javaproperties.parse(text):
             if isinstance(element, javaproperties.KeyValue):
                 if not _NAMED_VALUE.match(element.source):
-                    raise ValueError(f"line {line} is not key=value, or a comment with #")
+                    note = no_break_space_note(text)
+                    raise ValueError(f"line {line} is not key=value, or a comment with #{note}")
                 # Java drops such a backslash, which would change a password or a regex unnoticed.
                 if "\\" in _ESCAPE.sub("", element.source):
                     raise ValueError(_backslash_problem(line))
-                yield Setting(element.key, element.value.strip(), f"{source}, line {line}")
+                setting = Setting(element.key, element.value.strip(), f"{source}, line {line}")
+                if _IN_QUOTES.fullmatch(setting.value):
+                    _warn(setting.place, "the quotes are part of the value")
+                yield setting
             line += element.source.count("\n")
     except javaproperties.InvalidUEscapeError:
         raise ValueError(_backslash_problem(line)) from None

@@ -44,7 +44,9 @@ def _type_of(text: str, extension: str) -> str:
     if not text.lstrip().startswith(("{", "[", '"')):
         if _PROTOBUF.search(text):
             return "PROTOBUF"
-        raise ValueError("it is neither JSON nor a .proto file")
+        raise ValueError(
+            "it is neither JSON nor a .proto file; no comment or Markdown fence may precede JSON"
+        )
     try:
         found = _type_of_json(json.loads(text))
     except json.JSONDecodeError as error:
