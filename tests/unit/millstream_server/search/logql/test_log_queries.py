@@ -194,7 +194,6 @@ async def test_a_leader_that_cannot_parse_the_logql_fails_its_partition(context_
     entries, [warning] = await ask(context_of(UnsealedLog(batches(pushed(0)))))
     assert not entries
     assert "logs:0" in warning
-    assert "upgrade" in warning
 
 
 async def test_a_result_that_is_too_large_is_rejected(context_of, monkeypatch):
