@@ -40,6 +40,7 @@ from millstream_server.alerts.decisions.condition import (
 )
 from millstream_server.alerts.decisions.delays import AlertDelays
 from millstream_server.alerts.decisions.failed_requests import traces_query
+from millstream_server.alerts.decisions.former_keys import MergedGroups
 from millstream_server.alerts.decisions.group_names import distinguish
 from millstream_server.alerts.decisions.new_pattern import NewPatternCondition
 from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
@@ -122,6 +123,7 @@ class RuleMachine:
         condition = _CONDITIONS[state.rule.kind] if state.rule.reads_lines else ObservedCondition
         self._condition = condition(state, self.step_ms)
         self._delays = AlertDelays(state)
+        self._merged_groups = MergedGroups(state)
         #: The value of the worst group, and whether this machine has decided a window yet.
         self.value: float | None = None
         self.exact_value = ""
@@ -423,6 +425,7 @@ class RuleMachine:
     ) -> list[WindowGap]:
         state = self.state
         end_ms = window.end_ms
+        self.has_changed |= self._merged_groups.convert((*earlier, window))
         verdict = self._condition.judge(values, window, earlier)
         transitions = self._delays.apply(verdict, values, window, earlier)
         for alert in transitions.resolved:

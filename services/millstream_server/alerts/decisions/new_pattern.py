@@ -32,7 +32,7 @@ from millstream_server.alerts.decisions.failed_requests import (
     Occurrence,
     signature_in,
 )
-from millstream_server.alerts.decisions.former_keys import follow_former_keys
+from millstream_server.alerts.decisions.former_keys import convert_patterns
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.state import Alert, RuleState, WaitingError
 from millstream_server.logs.patterns.causes import is_message
@@ -89,7 +89,10 @@ class NewPatternCondition(RuleCondition):
             is_needed = prepared_ms is None or (self._is_reloaded and awaits_lines(baseline.gaps))
             is_cut = any(gap.kind == "cut" for gap in baseline.gaps)
             return baseline.gaps if is_needed or is_cut else ()
-        self._seen = follow_former_keys(state, self._seen, _by_first_line(baseline))
+        if prepared_ms is None:
+            convert_patterns(
+                state, {key: signature_in(group) for key, group in _by_first_line(baseline)}
+            )
         known = [
             (key, group)
             for key, group in _by_first_line(baseline)
@@ -114,7 +117,7 @@ class NewPatternCondition(RuleCondition):
             for key, group in baseline.groups.items()
             if key in state.alerts or key in state.covered_ms or key in state.undecided
         }
-        for key in state.alerts.keys() & self.signatures.keys():  # Version 0.6.0 stores none.
+        for key in state.alerts.keys() & self.signatures.keys():  # Version 0.6.0 stored none.
             alert = state.alerts[key]
             alert.exception = alert.exception or _exception_in(self.signatures[key])
         self._seen = {key for key, _ in known}.union(state.undecided)
@@ -128,9 +131,8 @@ class NewPatternCondition(RuleCondition):
         self._is_reloaded = True
 
     def knows(self, signature: Signature) -> bool:
-        """True if a pattern has occurred in the baseline, which may predate an upgrade."""
-        spellings = {signature, signature.former}
-        return not all(recognize(each, self._marks).is_new for each in spellings)
+        """True if a pattern has occurred in the baseline."""
+        return not recognize(signature, self._marks).is_new
 
     def learn(self, key: Key, signature: Signature) -> None:
         """Take note of a pattern that has fired in a backlog, and is no longer new."""
@@ -185,7 +187,7 @@ class NewPatternCondition(RuleCondition):
                 continue
             signature = signature_in(group)
             newest = latest.groups.get(key, group)
-            covered_ms = state.covered_until_ms(key, group.labels)
+            covered_ms = state.covered_ms.get(key, 0)
             has_fired = key in state.alerts or group.first_ms < covered_ms
             is_current = group.first_ms >= state.floor_ms and newest.last_ms >= self._late_ms()
             if has_fired or not is_current or self.knows(signature):

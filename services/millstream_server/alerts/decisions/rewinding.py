@@ -36,8 +36,6 @@ def rewind(state: RuleState, announcer: Announcer, now_ms: int) -> None:
     state.quiet_since_ms = min(state.quiet_since_ms, now_ms)
     state.summarized_ms = min(state.summarized_ms, now_ms)
     state.skipped_ms = min(state.skipped_ms, now_ms)
-    state.separated_ms = state.separated_ms and min(state.separated_ms, now_ms)
-    state.exact_since_ms = state.exact_since_ms and min(state.exact_since_ms, now_ms)
     # The latest lines may have had the wrong time, so an empty window does not prove silence.
     state.outages = []
     note_outage(state, now_ms - state.rule.window_ms, now_ms)

@@ -1,23 +1,19 @@
 """The state of a rule, and its events. These classes are the format of ``__alert_state``: a field
 may be added with a default, but not renamed."""
 
-from collections.abc import Callable, Set
+from collections.abc import Set
 from itertools import chain
 from typing import Literal
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
-from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.search.standing.windows.model import (
     NO_SHIFTS,
     Key,
     LineRef,
-    StandingQuery,
     TimeShifts,
 )
-from millstream_server.search.terms.values import digest, usual_spelling
 
 Status = Literal["firing", "resolved"]
 
@@ -144,9 +140,9 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     parsers_checksum: int = 0
     #: The fields that the rule has warned about, and that no line has had since.
     missing_fields: tuple[str, ...] = ()
-    #: The time since which no group has a merged key of version 0.5.0, which drops this member.
+    #: None while a group may have a key of version 0.5.0 or 0.6.0, which ``former_keys`` converts.
+    #: Otherwise zero. Version 0.7.0 stores a time, and merges groups for as long as these are None.
     separated_ms: int | None = None
-    #: The same for version 0.6.0, which gives all spellings of a value one key.
     exact_since_ms: int | None = None
 
     def note_missing_fields(self, reported: Set[str], unseen: Set[str]) -> bool:
@@ -155,43 +151,6 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
         before = self.missing_fields
         self.missing_fields = tuple(sorted({*before, *reported} & unseen))
         return self.missing_fields != before
-
-    def with_stored_keys(self, query: StandingQuery) -> StandingQuery:
-        """Return a query whose groups have the keys in this state. Version 0.5.0 has stored a group
-        such as 2.10 under the key of 2.1. With another key, that group would seem to be silent.
-        The JSON number 2.10 still has that key, so the state notes when no such group is left.
-        Version 0.6.0 has likewise stored the group Ann under the key of ann."""
-        if self.separated_ms is None and not self._has_key_of(without_padding):
-            self.separated_ms = self.evaluated_ms
-        if self.exact_since_ms is None and not self._has_key_of(usual_spelling):
-            self.exact_since_ms = self.evaluated_ms
-        return replace(
-            query,
-            merges_notations=self.separated_ms is None,
-            merges_spellings=self.exact_since_ms is None,
-        )
-
-    def _has_key_of(self, respelled: Callable[[str], str]) -> bool:
-        """True if some group is stored under the key of another spelling of its label."""
-        alerts = chain(self.pending.items(), self.alerts.items())
-        groups = {**{key: alert.labels for key, alert in alerts}, **(self.expected or {})}
-        return any(
-            respelled(label) != label and digest(respelled(label)) == part
-            for key, labels in groups.items()
-            for part, label in zip(key, labels, strict=False)
-        )
-
-    def covered_until_ms(self, key: Key, labels: tuple[str, ...]) -> int:
-        """Return the end of the last window that a resolved alert of a group has covered. That
-        alert may have had a merged key."""
-        if not self.covered_ms:
-            return 0
-        count = len(self.rule.group_by)
-        merged_key = (*map(digest, map(without_padding, labels[:count])), *key[count:])
-        merged_ms = min(self.covered_ms.get(merged_key, 0), self.separated_ms or 0)
-        folded_key = (*map(digest, labels[:count]), *key[count:])
-        folded_ms = min(self.covered_ms.get(folded_key, 0), self.exact_since_ms or 0)
-        return max(self.covered_ms.get(key, 0), merged_ms, folded_ms)
 
     def waiting_alerts(self) -> dict[Key, Alert]:
         """Return the alerts of the new patterns that wait."""

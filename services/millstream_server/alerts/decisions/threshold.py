@@ -144,7 +144,7 @@ class ThresholdCondition(RuleCondition):
         group = window.groups[key]
         if not self._state.rule.is_exceeded_by(group):
             return False
-        return window.end_ms > self._state.covered_until_ms(key, group.labels)
+        return window.end_ms > self._state.covered_ms.get(key, 0)
 
     def _hold(self, alert: Alert, exceeded_ms: int, end_ms: int) -> bool:
         """Keep an alert firing while late lines arrive, because the newest window of a delayed

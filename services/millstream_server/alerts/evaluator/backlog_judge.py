@@ -110,7 +110,6 @@ class BacklogJudge:
         """Return the alerts that a rule has missed, and its replay with the backlog."""
         interval_ms = self._context.config.interval_ms
         replay = BacklogReplay(live.rule, backlog.lines, interval_ms, live.undecided)
-        replay.query = live.with_stored_keys(replay.query)
         with_backlog = await self._replay(replay, access, backlog, is_included=True)
         if not replay.missed(with_backlog, ReplayOutcome(), live):
             return {}, with_backlog

@@ -48,7 +48,8 @@ async def name_patterns(
         async with reads:
             for sample in samples[wanted_id]:
                 signature = await _signature_at(context, leaders, sample)
-                # The offset may have another line by now, or a parser may have changed.
+                # The offset may have another line by now, or a parser may have changed. The
+                # history of 0.6.0 has the IDs of patterns without folders.
                 for spelling in (signature, signature.former) if signature else ():
                     if pattern_id(spelling) == wanted_id:
                         signatures[wanted_id] = spelling

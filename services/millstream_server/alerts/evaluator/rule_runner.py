@@ -177,7 +177,7 @@ class RuleRunner:
             self.readable = {name for name in names if caller.access.permits(TOPIC, name)}
             self._image = image
         self.machine.check_topics(self.readable, image.topic_ids)
-        query = self.machine.state.with_stored_keys(rule.standing_query(self.machine.step_ms))
+        query = rule.standing_query(self.machine.step_ms)
         if traces_query := self.machine.traces_query:
             self._traces = self._queries.put(rule.rule_id + _TRACES, traces_query, caller)
         else:

@@ -103,6 +103,11 @@ def abbreviated(text: str) -> str:
     return f"{_printable(start)}…[{digest(text)}]…{_printable(end)}"
 
 
+def without_digest(text: str) -> str:
+    """Return only the start and the end of an abbreviation."""
+    return _DIGEST.sub("…", text)
+
+
 def quoted_name(name: str) -> str:
     """Return the name of a field as a query spells it."""
     return name if _BARE_NAME.fullmatch(name) else _quoted(name)

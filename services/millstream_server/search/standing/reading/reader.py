@@ -7,7 +7,6 @@ from zlib import crc32
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest
-from millstream_server.logs.fields.parsing.numbers import without_padding
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.schemas.decoding import SchemaUse
@@ -77,7 +76,7 @@ class QueryReader:
             statistic=query.statistic,
             by_signature=query.by_signature,
             accepts_folders=query.by_signature,
-            accepts_exact_labels=not query.merges_spellings,
+            accepts_exact_labels=True,
             tiers=[pb.BucketTier(**tier._asdict()) for tier in tiers],
         )
         self.buckets.age(tiers)
@@ -118,7 +117,7 @@ class QueryReader:
             strict=True,
         )
         for number, (spelled, count, first_ms, newest, encoded) in enumerate(tallies):
-            labels, key = _identified(spelled, by_signature, self._query.merges_notations)
+            labels, key = _identified(spelled, by_signature)
             partial = None if plan is None else plan.decode(encoded)
             self.buckets.add(key, GroupTally(labels, count, first_ms, newest, partial, shifts))
             if not number % _TALLIES_PER_STEP:
@@ -167,12 +166,9 @@ class QueryReader:
 
 
 @lru_cache(maxsize=8192)
-def _identified(
-    labels: tuple[str, ...], by_signature: bool, merges_notations: bool
-) -> tuple[tuple[str, ...], Key]:
+def _identified(labels: tuple[str, ...], by_signature: bool) -> tuple[tuple[str, ...], Key]:
     """Return labels and their key. Through the cache, a group's buckets share these objects."""
-    values = tuple(map(without_padding, labels)) if merges_notations else labels
     names = tuple(map(as_written, labels))
     if by_signature:
-        return names, (*map(digest, values[:-2]), pattern_id(Signature(*labels[-2:])))
-    return names, tuple(map(digest, values))
+        return names, (*map(digest, labels[:-2]), pattern_id(Signature(*labels[-2:])))
+    return names, tuple(map(digest, labels))

@@ -36,11 +36,6 @@ class StandingQuery(Struct, frozen=True, kw_only=True):
     statistic: str = ""
     #: Groups by pattern too. The last two labels are a signature, and the key ends with its id.
     by_signature: bool = False
-    #: Puts texts such as 2.1 and 2.10 into one group, as version 0.5.0 does.
-    merges_notations: bool = False
-    #: Puts the spellings of a key, of an event's value and of a number into one group, as version
-    #: 0.6.0 does.
-    merges_spellings: bool = False
     window_ms: int
     #: Windows end at multiples of this interval.
     step_ms: int

@@ -93,7 +93,7 @@ def groups(result):
     for labels, count, newest in zip(
         labels_by_tally(columns), columns.counts, newest_by_tally(columns, lines), strict=True
     ):
-        _, key = _identified(labels, by_signature=False, merges_notations=False)
+        _, key = _identified(labels, by_signature=False)
         total, last = found.get(key, (0, ()))
         found[key] = total + count, max(last, *newest)
     return found, result.loss, sorted(result.warnings)
