@@ -5,6 +5,7 @@ groups that the cluster has stored for the owner, and fails once they expire.
 """
 
 from millstream.shared.units import UNITS_MS
+from millstream.shared.wording import counted
 from millstream_metadata.security.principals import ADMIN_NAME, NO_GROUPS, principal_text
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import Reason, ServiceError
@@ -83,7 +84,7 @@ def expiry_warning(owner: AlertOwner, security: SecurityState, now_ms: int) -> s
         return ""
     days = -(-left_ms // UNITS_MS["d"])
     return (
-        f"The rule fails within {days} day{'s' * (days != 1)}, when the user groups of its owner "
+        f"The rule fails within {counted(days, 'day')}, when the user groups of its owner "
         f"{principal_text(owner.user)} expire; {_RENEW}, or {_ADOPT}."
     )
 

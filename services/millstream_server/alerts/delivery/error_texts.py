@@ -10,6 +10,7 @@ from urllib.parse import unquote, urlsplit
 
 import msgspec
 
+from millstream.shared.wording import shortened
 from millstream_server.alerts.delivery.payloads.notification import Destination
 from millstream_server.runtime.text.control_characters import UNSAFE
 
@@ -36,8 +37,7 @@ def error_text(body: bytes, destination: Destination) -> str:
     shown = [word if secret.isdisjoint(_pieces(word)) else _HIDDEN for word in words]
     if set(shown) == {_HIDDEN}:  # The hint for the status says more.
         return ""
-    text = " ".join(shown)
-    return text if len(text) <= _LENGTH_MAX else f"{text[: _LENGTH_MAX - 1]}…"
+    return shortened(" ".join(shown), _LENGTH_MAX)
 
 
 def _error_in(value: object) -> str:

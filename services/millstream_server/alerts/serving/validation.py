@@ -6,8 +6,8 @@ Every check raises ServiceError INVALID_REQUEST.
 import math
 from collections.abc import Collection
 from copy import deepcopy
-from difflib import get_close_matches
 
+from millstream.shared.wording import similar
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream.v1.search_service_pb2 import SearchRequest
@@ -135,8 +135,8 @@ def _check_findings(rule: pb.AlertRule) -> None:
         raise invalid("to watch consumer groups, create a rule of the kind stuck or retention")
     for code in (*rule.findings, *rule.ignored_findings):
         if code not in FindingCode.__members__:
-            similar = get_close_matches(code.upper(), FindingCode.__members__, 3, 0.5)
-            advice = f"; similar codes are {', '.join(similar)}" if similar else ""
+            near = similar(code.upper(), FindingCode.__members__, 3, 0.5)
+            advice = f"; similar codes are {', '.join(near)}" if near else ""
             raise invalid(f"the health check has no finding with the code {code!r}{advice}")
 
 

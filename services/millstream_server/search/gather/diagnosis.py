@@ -9,9 +9,9 @@ are often specific to one topic.
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
-from difflib import get_close_matches
 from itertools import islice
 
+from millstream.shared.wording import similar
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import (
@@ -253,9 +253,9 @@ def _suggestion(wanted: str, known: set[str], subject: str) -> str:
     # Comparing two names takes quadratic time, so their letters select a few of them first.
     letters = set(wanted)
     near = sorted(names, key=lambda name: len(letters.symmetric_difference(name)))[:_COMPARED_MAX]
-    similar = get_close_matches(wanted, near, _SIMILAR_MAX, _SIMILARITY_MIN)
-    similar += [name for name in names if _is_part(wanted, name) or _is_part(name, wanted)]
-    chosen = [names[name] for name in dict.fromkeys(similar)][:_SIMILAR_MAX]
+    likely = similar(wanted, near, _SIMILAR_MAX, _SIMILARITY_MIN)
+    likely += [name for name in names if _is_part(wanted, name) or _is_part(name, wanted)]
+    chosen = [names[name] for name in dict.fromkeys(likely)][:_SIMILAR_MAX]
     if chosen:
         return f" Did you mean {listed_as_code(chosen, ' or ')}?"
     return f" {subject} include {_listed(list(names.values()))}." if names else ""
@@ -271,7 +271,7 @@ def _is_misspelt(wanted: str, known: set[str]) -> bool:
     letters = Counter(wanted)
     near = [name for name in names if (letters - Counter(name)).total() <= 1]
     near = [name for name in near if (Counter(name) - letters).total() <= 1]
-    return bool(get_close_matches(wanted, sorted(near)[:_COMPARED_MAX], 1, _SIMILARITY_MIN))
+    return bool(similar(wanted, sorted(near)[:_COMPARED_MAX], 1, _SIMILARITY_MIN))
 
 
 def _is_part(part: str, name: str) -> bool:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from functools import cache, lru_cache
 from typing import NamedTuple
 
+from millstream.shared.wording import shortened
 from millstream.v1.policy_service_pb2 import Policy
 from millstream.v1.search_service_pb2 import RemovingPolicy, SearchProgress
 from millstream_metadata.catalog import ENDED_POLICIES_MAX, Catalog
@@ -177,9 +178,7 @@ def _description(periods: Sequence[_Period]) -> str:
 
 def _effect(period: _Period) -> str:
     policy = period.policy
-    condition = " ".join(policy.where.split())
-    if len(condition) > _CONDITION_LENGTH_MAX:
-        condition = f"{condition[:_CONDITION_LENGTH_MAX]}…"
+    condition = shortened(" ".join(policy.where.split()), _CONDITION_LENGTH_MAX)
     lines = f"the lines with {as_code(condition)}" if condition else "all lines"
     action = f"dropped {lines}"
     if policy.HasField("sample"):

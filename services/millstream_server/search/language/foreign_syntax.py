@@ -7,6 +7,7 @@ also occurs in log lines is searched as text, and gets a *hint*. Quoted text get
 import re
 from typing import NamedTuple
 
+from millstream.shared.wording import shortened
 from millstream_server.logs.formats.level_names import LEVELS
 from millstream_server.runtime.text.code_spans import as_code
 
@@ -224,4 +225,4 @@ def hint_about_level(value: str) -> str:
 
 
 def _shortened(text: str) -> str:
-    return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}…"
+    return shortened(text, _SHOWN_MAX)

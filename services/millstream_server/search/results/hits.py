@@ -121,9 +121,7 @@ class HitCollector(SortedCollector):
         hit.is_event = rows.context.parsers.reads_events
         add_decoded_parts(hit, key, value, headers, rows.context.schemas)
         if self._highlighted is not None:
-            texts = dict.fromkeys(
-                map(_shortened, self._highlighted.matched_texts(rows.line(index)))
-            )
+            texts = dict.fromkeys(map(_start_of, self._highlighted.matched_texts(rows.line(index))))
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
         if not (request.hits.skips_spans and is_received_span(value or b"")):
             self._add_fields(hit, rows, index)
@@ -171,7 +169,8 @@ class HitCollector(SortedCollector):
             )
 
 
-def _shortened(text: str) -> str:
+def _start_of(text: str) -> str:
+    """Return a prefix without an ellipsis, which a client can still find in the line."""
     return without_surrogates(text[:_TEXT_LENGTH_MAX])
 
 

@@ -231,7 +231,8 @@ def _attribute_positions(data: bytes) -> list[int]:
 def _varints(
     codes: _Bytes, positions: Integers, bytes_max: int = _VARINT_BYTES_MAX
 ) -> tuple[Integers, Integers]:
-    """Return the numbers at some positions, and the position after each."""
+    """Like ``decode_varint``, for many positions at once. Returns the numbers, and the position
+    after each."""
     read = codes.take(positions, mode="clip")
     numbers = (read & 0x7F).astype(np.int64)
     positions = positions + 1

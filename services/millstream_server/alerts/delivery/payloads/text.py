@@ -7,8 +7,8 @@ mentions, links and markup in the way that its service offers.
 
 import shlex
 from collections.abc import Callable, Iterable
-from datetime import UTC, datetime
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.alerts.delivery.payloads.notification import (
     SAMPLES_MAX,
     Notification,
@@ -137,8 +137,8 @@ def fitted[Rendered](
 
 
 def shortened(text: str, length_max: int) -> str:
-    """Remove the middle of a long text, because a traceback has its cause at the end. Also replace
-    surrogates, which UTF-8 cannot encode."""
+    """Unlike ``wording.shortened``, remove the middle of a long text, because a traceback has its
+    cause at the end. Also replace surrogates, which UTF-8 cannot encode."""
     if len(text) > length_max:
         tail = length_max // 3
         text = f"{text[: length_max - tail - 1]}…{text[-tail:]}"
@@ -146,10 +146,8 @@ def shortened(text: str, length_max: int) -> str:
 
 
 def iso_time(time_ms: int) -> str:
-    """Return a time in the format of RFC 3339."""
-    time_ms = min(max(time_ms, 0), _YEAR_10000_MS - 1)  # a record can have any timestamp
-    time = datetime.fromtimestamp(time_ms // 1000, UTC)
-    return f"{time:%Y-%m-%dT%H:%M:%S}.{time_ms % 1000:03}Z"
+    """Return the nearest time that RFC 3339 can express. A record can have any timestamp."""
+    return format_timestamp(min(max(time_ms, 0), _YEAR_10000_MS - 1))
 
 
 def double_text(number: float) -> str:

@@ -7,10 +7,10 @@ once, so that the user sees one error instead of a label on every line.
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from difflib import get_close_matches
 from functools import lru_cache
 from typing import Literal, cast
 
+from millstream.shared.wording import similar
 from millstream_server.search.logql.strings import unquote
 from millstream_server.search.logql.templates import nodes
 from millstream_server.search.logql.templates.functions.table import (
@@ -262,9 +262,8 @@ def _unknown_function(name: str, *, has_arguments: bool) -> ValueError:
     problem = f"the function `{name}` is not supported"
     if not has_arguments:
         return ValueError(f"{problem}; to insert a label, write `.{name}`")
-    similar = get_close_matches(name, ARITIES, n=1, cutoff=0.8)
-    if similar:
-        return ValueError(f"{problem}; did you mean `{similar[0]}`?")
+    if near := similar(name, ARITIES, similarity=0.8):
+        return ValueError(f"{problem}; did you mean `{near[0]}`?")
     return ValueError(f"{problem}; use a function of strings, numbers, dates or JSON")
 
 
