@@ -1,6 +1,6 @@
 """Formats points in time and durations for people."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from millstream.shared.units.grammar import UNITS_MS
 
@@ -31,7 +31,8 @@ def format_rough_duration(duration_ms: int) -> str:
 def format_timestamp(timestamp_ms: int) -> str:
     """A point in time as ISO 8601 in UTC with milliseconds."""
     try:
-        moment = datetime.fromtimestamp(timestamp_ms / 1000, UTC)
+        seconds, rest_ms = divmod(timestamp_ms, 1000)  # A float would round distant times.
+        moment = datetime.fromtimestamp(seconds, UTC) + timedelta(milliseconds=rest_ms)
     except ValueError, OverflowError, OSError:
         return str(timestamp_ms)
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
