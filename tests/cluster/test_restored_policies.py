@@ -1,8 +1,8 @@
-"""Backups keep the policies, and only a cluster whose nodes all apply them accepts one."""
+"""Backups keep the policies."""
 
 import pytest
 
-from millstream import Admin, MillstreamError, Policy
+from millstream import Admin
 from millstream.testing import Cluster
 from tests.cluster.restored import command, wait_until_restored
 from tests.compatibility.stored_policies import check_policies, store_policies
@@ -29,13 +29,3 @@ def test_a_restored_cluster_has_the_policies_their_keys_and_the_gaps(backups, ki
             wait_until_restored(admin)
         stored = {"policy_replacement": replacement, "policies_read_schemas": True}
         check_policies(cluster.bootstrap_servers, stored)
-
-
-def test_a_cluster_below_metadata_version_12_rejects_policies():
-    with (
-        Cluster(metadata_version_max=11) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        with pytest.raises(MillstreamError, match="policies need metadata version 12"):
-            admin.apply_policies([Policy("secrets", "logs", mask="email")])
-        assert admin.list_policies() == []

@@ -5,11 +5,10 @@ import grpc
 from millstream import Admin, NewTopic, Policy, Producer
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from tests.cluster.restored import committed_values
 from tests.compatibility.stored_unconfirmed import UNCONFIRMED_POLICIES, check_unconfirmed
 from tests.sealing import wait_until_sealed
-from tests.waiting import LIMIT_S, wait_until
+from tests.waiting import LIMIT_S
 
 _SEALED, _PLAIN = _TOPICS = ("policed.sealed", "policed.plain")
 _FORMER = Policy("former", "policed.*", where="obsolete", drop=True)
@@ -21,6 +20,8 @@ _POLICIES = [
     ),
 ]
 _SECRET = "ann@example.com"
+# The sample removes the lines of this request.
+_CHATTER = [b"service=cart request_id=r1"] * 3
 # A producer's first batch and its last five never merge.
 _BATCHES = [["kept", "obsolete"], ["noise", _SECRET], ["noise"], ["noise", "kept", "noise"]] * 4
 
@@ -65,13 +66,18 @@ def check_policies(address, snapshot):
     kept = {(0, offset): stored[line] for offset, line in enumerate(sent) if line in stored}
     with Admin(bootstrap_servers=address) as admin:
         assert [info.policy for info in admin.list_policies()] == policies
-        wait_until(lambda: admin.describe_quorum().metadata_version >= SCHEMAS_VERSION)
         assert [info.name for info in admin.list_policies() if info.unconfirmed] == unconfirmed
         assert admin.hash_value("users", _SECRET) == replacement
     with Producer(bootstrap_servers=address) as producer:
         for topic in _TOPICS:
-            producer.send(topic, _SECRET)
+            for line in (_SECRET, "noise", *_CHATTER):
+                producer.send(topic, line)
     kept[0, len(sent)] = replacement.encode()
+    # An unconfirmed drop or sample keeps every line.
+    if "noise" in unconfirmed:
+        kept[0, len(sent) + 1] = b"noise"
+    if "chatty" in unconfirmed:
+        kept |= {(0, offset): line for offset, line in enumerate(_CHATTER, len(sent) + 2)}
     for topic in _TOPICS:
         assert committed_values(topic, bootstrap_servers=address) == kept
     with grpc.insecure_channel(address) as channel:

@@ -19,6 +19,7 @@ _SCHEMA = Schema(
     '{"type": "record", "name": "Run", "fields": [{"name": "status", "type": "string"}]}'
 )
 _AVRO_TEST = b"\x08test"
+_SECRET, _MASKED = b"pin=1234", b"pin=MASKED-0.6-mask"
 
 
 def store_unconfirmed(address: str) -> None:
@@ -32,18 +33,38 @@ def store_beside_unconfirmed(address: str) -> int:
     """Send a typed record that only a confirmed policy would drop, and return its schema's id."""
     with Admin(bootstrap_servers=address) as admin:
         schema_id = admin.register_schema(f"{_TOPIC}-value", _SCHEMA).version.id
-    _send(address, schema_id)
+    _send(address, [b'{"status": "test"}', prefix(schema_id) + _AVRO_TEST])
     return schema_id
 
 
 def check_unconfirmed(address: str, schema_id: int) -> None:
-    """Check that the drop removes lines as before, and still keeps the typed records."""
-    _send(address, schema_id)
-    kept = committed_values(_TOPIC, bootstrap_servers=address)
-    assert kept == dict.fromkeys([(0, 1), (0, 3)], prefix(schema_id) + _AVRO_TEST)
+    """Check that the drops and the sample keep every line, and that the mask applies. Then confirm
+    them, and check that they all apply."""
+    typed = prefix(schema_id) + _AVRO_TEST
+    expected = [typed]  # Release 0.7.0 has dropped the other record.
+    assert _stored_after_sending(address, []) == expected
+    removed = [typed, b'{"status": "test"}', b'{"duration_ms": 90000}', b"cache warmed"]
+    sampled = [b"service=cart request_id=r%d" % number for number in range(40)]
+    expected += [*removed, *sampled, _MASKED]
+    assert _stored_after_sending(address, [*removed, *sampled, _SECRET]) == expected
+    with Admin(bootstrap_servers=address) as admin:
+        findings = admin.describe_health().findings
+        paused, masks = (each.text for each in findings if each.code == "POLICIES_UNCONFIRMED")
+        assert "4 drops or samples keep every line" in paused
+        assert "1 mask ignores" in masks
+        admin.apply_policies(UNCONFIRMED_POLICIES, confirm=True)
+        assert not any(info.unconfirmed for info in admin.list_policies())
+    *kept, last = _stored_after_sending(address, [*removed, *sampled, _SECRET])[len(expected) :]
+    assert last == _MASKED
+    assert set() < set(kept) < set(sampled)
 
 
-def _send(address: str, schema_id: int) -> None:
+def _stored_after_sending(address: str, values: list[bytes]) -> list[bytes]:
+    _send(address, values)
+    return list(committed_values(_TOPIC, bootstrap_servers=address).values())
+
+
+def _send(address: str, values: list[bytes]) -> None:
     with Producer(bootstrap_servers=address) as producer:
-        for value in (b'{"status": "test"}', prefix(schema_id) + _AVRO_TEST):
-            producer.send_and_wait(_TOPIC, value)
+        for value in values:
+            producer.send(_TOPIC, value)

@@ -8,7 +8,7 @@ from millstream_server.runtime.text.log_topics import LogTopics, selects
 
 
 def policies_of(image: Image, topic: TopicState, log_topics: LogTopics) -> list[PolicyRecord]:
-    """Return the policies that a topic's leaders apply, sorted by name."""
+    """Return the policies of a topic, sorted by name."""
     records = [
         record
         for _, record in sorted(image.catalog.policies.items())

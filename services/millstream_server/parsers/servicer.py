@@ -4,7 +4,6 @@ from collections.abc import Iterable
 from typing import Any
 
 from millstream.v1 import parser_service_pb2 as pb
-from millstream_metadata.metadata_version import PARSERS_VERSION
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.items import Action
@@ -16,7 +15,7 @@ from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.logs.parsers.topic_parsers import decode_rule, records_for
 from millstream_server.parsers.policy_checks import PolicyChecks
 from millstream_server.parsers.trials import Trials
-from millstream_server.parsers.validation import check_supported, record_of
+from millstream_server.parsers.validation import record_of
 from millstream_server.policies.serving.parser_effects import ParserChange
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
@@ -31,7 +30,6 @@ _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 class _Parsers(TopicItems[pb.Parser, ParserRecord]):
     noun = "parser"
     collection = "parsers"
-    metadata_version = PARSERS_VERSION
     items_max = PARSERS_MAX
 
     def _record_of(self, definition: pb.Parser) -> ParserRecord:
@@ -43,7 +41,6 @@ class _Parsers(TopicItems[pb.Parser, ParserRecord]):
     def _put(self, wanted: ParserRecord, old: ParserRecord | None) -> bool:
         if old and (old.parser, old.rule) == (wanted.parser, wanted.rule):
             return False
-        check_supported(wanted, self.image.metadata_version)
         wanted.updated_by = self.permissions.principal
         wanted.updated_ms = self.transaction.now_ms
         self.transaction.change.parsers.append(wanted)

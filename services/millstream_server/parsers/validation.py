@@ -4,11 +4,10 @@ from copy import deepcopy
 
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS
-from millstream_metadata.metadata_version import FIELDS_VERSION, check_allowed
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, PARSER_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
-from millstream_server.logs.parsers.topic_parsers import decode_rule, encode_rule
+from millstream_server.logs.parsers.topic_parsers import encode_rule
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 
@@ -33,13 +32,3 @@ def record_of(requested: pb.Parser) -> ParserRecord:
         return ParserRecord(parser=parser, rule=encode_rule(rule_of(parser)))
     except FormatError as error:
         raise invalid(str(error)) from None
-
-
-def check_supported(record: ParserRecord, metadata_version: int) -> None:
-    """Raise ServiceError UNSUPPORTED for a format that writes JSON, while some leader may have
-    version 0.5.0. Its searches and masks would silently lack the parser's fields."""
-    from millstream_server.logs.parsers.definitions.expressions import describes_object
-
-    if describes_object(decode_rule(record.rule).expression):
-        features = f"parser {record.parser.name}: formats that write JSON"
-        check_allowed(features, FIELDS_VERSION, metadata_version)

@@ -5,7 +5,6 @@ from copy import deepcopy
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
-from millstream_metadata.metadata_version import PASS_BINARY_VERSION, check_allowed
 from millstream_metadata.topics import search_mode
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
@@ -17,6 +16,7 @@ from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.logs.parsers.topic_parsers import rules_for
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
+from millstream_server.policies.unconfirmed import is_paused
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.request import check_query
 from millstream_server.search.language.parser import QueryError, parse_query, quote_positions
@@ -26,7 +26,7 @@ from millstream_server.search.terms.secrets import query_of_mask
 
 def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
     """Check a definition except for its name, and return it without repeated entries. Raises
-    ServiceError INVALID_REQUEST or UNSUPPORTED."""
+    ServiceError INVALID_REQUEST."""
     if requested.ByteSize() > ITEM_BYTES_MAX:
         raise invalid(f"a policy can have at most {ITEM_BYTES_MAX} bytes")
     policy = deepcopy(requested)
@@ -44,8 +44,6 @@ def checked_policy(requested: pb.Policy, image: Image) -> pb.Policy:
         except ValueError as error:
             raise invalid(str(error)) from None
         policy.mask.regexes[:] = list(map(normalized_regex, policy.mask.regexes))
-    if policy.mask.pass_binary:
-        check_allowed("masks that pass binary records", PASS_BINARY_VERSION, image.metadata_version)
     return policy
 
 
@@ -101,8 +99,8 @@ def rule_of(record: PolicyRecord) -> PolicyRule:
         policy.where,
         1.0 if mask else policy.sample.kept_share,
         mask,
-        record.uses_own_values,
         policy.mask.pass_binary,
+        record.uses_own_values,
         record.reads_schemas,
     )
 
@@ -147,10 +145,15 @@ def topic_rules(
     )
 
 
+def applied_policies(image: Image, topic: TopicState, log_topics: LogTopics) -> list[PolicyRecord]:
+    """Return the policies of a topic that are not paused, sorted by name."""
+    return [each for each in policies_of(image, topic, log_topics) if not is_paused(each, image)]
+
+
 def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> TopicRules:
     """Return the rules that the leaders of a topic apply."""
     parsers = rules_for(image, topic.name, log_topics)
-    records = policies_of(image, topic, log_topics)
+    records = applied_policies(image, topic, log_topics)
     return topic_rules(
         topic.name,
         records,

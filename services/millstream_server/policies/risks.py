@@ -9,15 +9,7 @@ from collections.abc import Iterator
 from millstream.shared.query_quotes import query_hint
 from millstream.shared.wording import counted
 from millstream.v1 import policy_service_pb2 as pb
-from millstream_metadata.image import Image
-from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.cluster.topic_policies import removes_lines
-from millstream_server.cluster.unconfirmed_policies import (
-    predates_derived_fields,
-    predates_fields,
-    predates_schemas,
-    predates_short_ids,
-)
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX
 from millstream_server.policies.definitions import condition_of, normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
@@ -78,35 +70,6 @@ def stored_risks(stored: pb.StoredPolicy) -> Iterator[str]:
             "may mask nothing, because a regular expression ends with a line break. To remove the "
             "line break, apply or save the policy again"
         )
-
-
-def unconfirmed_risks(record: PolicyRecord, image: Image) -> Iterator[str]:
-    """Yield the phrases of ``StoredPolicy.risks`` that a confirmation removes."""
-    command = f"run `millstream policy confirm {record.policy.name}`"
-    if predates_fields(record):
-        yield (
-            "keeps every line that version 0.5.0 would have kept. To review the effect of the "
-            f"corrected fields, {command}"
-        )
-    elif predates_derived_fields(record, image):
-        limit = (
-            "keeps every line that version 0.6.0 may have kept"
-            if removes_lines(record.policy)
-            else "masks every line that version 0.6.0 may have masked"
-        )
-        yield f"{limit}. To review the effect of the corrected @duration_ms and @pattern, {command}"
-    if predates_short_ids(record, image):
-        yield (
-            "may separate a request's spans from its lines with a 64-bit trace ID or a "
-            f"traceparent. To keep them together, {command}"
-        )
-    if predates_schemas(record, image):
-        limit = (
-            "stores a match in a number or another constrained field unmasked"
-            if record.policy.HasField("mask")
-            else "reads records without their schemas"
-        )
-        yield f"{limit}, because it predates schemas. To review the effect, {command}"
 
 
 def dropping_risk(error_count: int) -> str:

@@ -43,7 +43,6 @@ class PolicyScreen:
     def __init__(self, rules: TopicRules, is_registered: IsRegistered = lambda _: True) -> None:
         parsers = ParserSet.decode(rules.parsers)
         self._is_log_topic = rules.is_log_topic
-        self._decodes = rules.decodes
         self._masks_fields = rules.masks_fields
         self._is_registered = is_registered
         # A mask's condition can only spare lines, so it is ignored.
@@ -69,7 +68,7 @@ class PolicyScreen:
         text = b"\n".join(keys + values + _items(headers.values, headers.value_ends))
         has_schemas = KEY_SCHEMA_NAME in names or VALUE_SCHEMA_NAME in names
         # Neither the name of a field nor the digits of a number need be in such bytes.
-        if self._decodes and (has_schemas or (b"\0" in text and self._has_schema_id(keys, values))):
+        if has_schemas or (b"\0" in text and self._has_schema_id(keys, values)):
             return False
         may_be_binary = may_have_binary(text, is_log_topic=self._is_log_topic)
         for mask in self._masks:

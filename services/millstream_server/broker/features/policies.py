@@ -3,6 +3,7 @@
 from collections.abc import Callable, Container
 from typing import Protocol
 
+from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.state.appends import Append
 from millstream_server.cluster.health_rules import Finding
@@ -23,3 +24,8 @@ class PolicyFeature(Protocol):
 
     async def findings(self, may_describe: Callable[[str], bool]) -> list[Finding]:
         """Report the policies that are dropping errors on any broker, in the accepted topics."""
+
+    def definition_findings(
+        self, image: Image, may_describe: Callable[[str], bool]
+    ) -> list[Finding]:
+        """Report the problems of the stored policies that need no counts."""

@@ -39,8 +39,6 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.health_rules import Finding
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import topic_by_name
-from millstream_server.cluster.unconfirmed_policies import policy_findings
-from millstream_server.cluster.unmasked_spans import span_mask_findings
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -132,12 +130,11 @@ class MonitoringServicer:
                 node_id for node_id, usage in reports.usage.items() if usage.distrusts_clock
             )
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
-        further += [*group_findings(lags, caller.access), *of_policies, *policy_findings(image)]
+        further += [*group_findings(lags, caller.access), *of_policies]
         further += key_findings(image, keys, may_name)
         fenced_ids = {node.node_id for node in image.nodes.values() if node.fenced}
         further += unchecked_findings(lags, fenced_ids.union(reports.silent_broker_ids))
-        config = self._context.config
-        further += span_mask_findings(image, config.log_topics, config.otlp_logs_patterns, may_name)
+        further += self._policies.definition_findings(image, may_name)
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:
             response.backup_age_ms = backups.at_risk_ms

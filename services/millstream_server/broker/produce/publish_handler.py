@@ -289,7 +289,7 @@ class PublishHandler:
     ) -> Awaitable[int]:
         leader = self._routing.remote_leader(topic, number, forwarded=False)
         if leader is None:
-            are_checked = bool(caller.has_checked_lines)
+            are_checked = caller.has_checked_lines
             _, done = self._submit(
                 topic, number, batches, pb.ACKS_ALL, are_valid=True, are_checked=are_checked
             )

@@ -61,7 +61,7 @@ class Append(Struct, eq=False):
     # again with the error, which is enough for a callback that only resolves a future.
     abort: Callable[[ServiceError], None] | None = None
     # As in ``Caller``.
-    has_checked_lines: bool | None = False
+    has_checked_lines: bool = False
     # True if this broker built the batches, from records whose sizes and times it has checked.
     has_valid_batches: bool = False
     # The ``records`` of a partition in Kafka's Produce request, until they are wrapped.

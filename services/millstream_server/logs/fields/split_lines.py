@@ -11,7 +11,7 @@ _ID_DIGITS = 16
 #: The size of the header's name and value.
 SPLIT_HEADER_BYTES = len(SPLIT_HEADER) + _ID_DIGITS
 #: Begins the id of a line that the policies have kept as a whole, before a broker has split it.
-#: Any sender could write it, so it counts only together with ``Append.has_checked_lines``.
+#: Only a leader of 0.7.0 reads it, and would otherwise ignore the conditions of its masks.
 KEPT_ID_PREFIX = "0000"
 # A searched text is least likely to contain the first of these, so a piece ends with it if that
 # makes the piece at most this much shorter.
@@ -63,11 +63,6 @@ def kept_split_id(split_id: str) -> str:
 def unchecked_split_id(split_id: str) -> str:
     """Return an id that does not begin with ``KEPT_ID_PREFIX`` by chance."""
     return "1" + split_id[1:] if split_id.startswith(KEPT_ID_PREFIX) else split_id
-
-
-def has_kept_id(headers: Iterable[tuple[str, bytes | None]]) -> bool:
-    """True if a record claims to be a piece of a line that the policies have kept as a whole."""
-    return any(split_id.startswith(KEPT_ID_PREFIX) for split_id in split_ids_in(headers))
 
 
 def split_ids_in(headers: Iterable[tuple[str, bytes | None]]) -> list[str]:

@@ -5,7 +5,7 @@ Python then reads only the *candidates*, which are the items with a hint. Header
 distinct one is read once.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -45,8 +45,6 @@ class MaskedRows(NamedTuple):
     is_changed: Booleans
     #: The rows with a secret in a binary part, which stays as it is, and the first such part.
     binary_parts: dict[int, str]
-    #: Those of them that an unconfirmed mask passes, because only a schema shows their secret.
-    spared: Collection[int] = ()
 
 
 def mask_columns(

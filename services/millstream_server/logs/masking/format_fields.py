@@ -13,7 +13,6 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsing.json_access import requests_in
 from millstream_server.logs.fields.parsing.keys import BYTES_KEY, MESSAGE
 from millstream_server.logs.fields.parsing.layers import ABSENT_VALUES, Layer
-from millstream_server.logs.fields.version_1.former_line import FormerLine
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.rows import PATTERN_FLAGS, ParserFormat, TextFormat
 from millstream_server.logs.formats.table import ACCESS_FORMATS, TEXT_FORMATS
@@ -27,6 +26,7 @@ from millstream_server.logs.masking.escapes import (
 )
 from millstream_server.logs.masking.expressions import Span, compile_hint
 from millstream_server.logs.masking.findings import Finding, findings_at, in_source, shifted
+from millstream_server.logs.masking.literal_layers import literal_layers
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 
 _BYTE_ARRAY = re.compile(rb'"%s"\s*+:\s*+(\[[0-9,\s]*+\])' % BYTES_KEY.encode())
@@ -54,21 +54,21 @@ class FormatFields:
         # One character for each invalid byte keeps the positions.
         valid = value.decode(errors="surrogateescape").encode(errors="replace")
         line = ParsedLine("", None, valid, headers, self._parsers)
-        findings = self._in_line(valid, line)
+        findings = self._in_layers(valid, line.text, line.layers)
         writes_json = any(rule.writes_json for rule in self._parsers.compiled)
         if writes_json or any(layer.is_repaired for layer in line.layers):
-            findings += self._in_line(valid, FormerLine(line))  # An upgrade must reveal nothing.
+            findings += self._in_layers(valid, line.text, literal_layers(line, self._parsers))
         return findings
 
-    def _in_line(self, valid: bytes, line: ParsedLine) -> list[Finding]:
+    def _in_layers(self, valid: bytes, line_text: str, layers: list[Layer]) -> list[Finding]:
         findings = []
-        outer_text = text = line.text
-        for layer in line.layers:
+        outer_text = text = line_text
+        for layer in layers:
             text = outer_text if layer.divides_object else text
             spans = list(self._spans_in(layer, text))
             inner = visible_text(layer.inner or "")
             # A message with a name is masked like any other member or pair.
-            if MESSAGE in self._names and layer is line.layers[-1] and not layer.inner_key:
+            if MESSAGE in self._names and layer is layers[-1] and not layer.inner_key:
                 start = text.rfind(inner)
                 spans += [(start, start + len(inner))] if inner and start >= 0 else []
             if spans:
@@ -76,8 +76,8 @@ class FormatFields:
             if _PATH in self._names and layer.implied and _PATH in layer.implied:
                 findings += _implied_paths(valid, layer)
             outer_text, text = text, inner
-        if MESSAGE in self._names and not line.layers:
-            findings += _in_layer(valid, line.text, [(0, len(line.text))])
+        if MESSAGE in self._names and not layers:
+            findings += _in_layer(valid, line_text, [(0, len(line_text))])
         return findings
 
     def _spans_in(self, layer: Layer, text: str) -> Iterator[Span]:

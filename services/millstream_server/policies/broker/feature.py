@@ -7,20 +7,19 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from millstream_metadata.delta import Delta
-from millstream_metadata.metadata_version import FIELDS_VERSION
+from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.state.appends import Append
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.cluster.health_rules import Finding
-from millstream_server.cluster.topic_policies import policies_of
 from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.policies.binary_records import binary_findings, rejection_of
 from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
-from millstream_server.policies.definitions import current_rules
+from millstream_server.policies.definitions import applied_policies, current_rules
 from millstream_server.policies.dropped_errors import error_findings
 from millstream_server.policies.mask_checks import messages as mask_checks
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
@@ -37,6 +36,8 @@ from millstream_server.policies.rewriting.messages import (
 )
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.policies.serving.servicer import POLICY_SERVICE, PolicyServicer
+from millstream_server.policies.unconfirmed import unconfirmed_findings
+from millstream_server.policies.unmasked_spans import span_mask_findings
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.system.worker_pool import WorkerPool
@@ -80,6 +81,7 @@ class BrokerPolicies:
         """Create the servicers."""
         self._cluster = context.cluster
         self._log_topics = context.config.log_topics
+        self._otlp_logs_patterns = context.config.otlp_logs_patterns
         self._brokers = PolicyBrokers(context.node_id, context.cluster, peers, self.counters)
         rewriter = self._rewriter_with(self._preview_workers)
         lines = PreviewLines(searches, rewriter, self._check_workers, context.clock)
@@ -96,12 +98,15 @@ class BrokerPolicies:
         image = delta.image
         if not (image.catalog.policies or delta.previous.catalog.policies):
             return
-        changed_ids = set(image.topics if delta.catalog_changed else delta.changed_topic_ids)
+        # The first schema pauses the drops that predate schemas.
+        may_pause = bool(image.schemas.schemas) != bool(delta.previous.schemas.schemas)
+        affects_all = delta.catalog_changed or may_pause
+        changed_ids = set(image.topics if affects_all else delta.changed_topic_ids)
         for topic_id in changed_ids.union(topic.topic_id for topic in delta.removed_topics):
             topic = image.topics.get(topic_id)
             self._rules.pop(topic_id, None)
             self._screens.pop(topic_id, None)
-            if topic is not None and policies_of(image, topic, self._log_topics):
+            if topic is not None and applied_policies(image, topic, self._log_topics):
                 self._topic_ids.add(topic_id)
             else:
                 self._topic_ids.discard(topic_id)
@@ -123,12 +128,8 @@ class BrokerPolicies:
     def rewrite(self, append: Append, done: Callable[[ServiceError | None], None]) -> None:
         """Queue an append for the worker, with the policies that the topic has now."""
         rules = self._rules_of(append.topic_id)
-        is_checked = append.has_checked_lines
-        if is_checked:
+        if append.has_checked_lines:
             rules = replace(rules, split_stage=SplitStage.KEPT)
-        elif is_checked is None and self._cluster.image.metadata_version < FIELDS_VERSION:
-            # A broker of version 0.5.0 marks its pieces only by their ids.
-            rules = replace(rules, split_stage=SplitStage.CHECKED)
         self._queue.add(append, rules, done)
 
     async def apply_to_line(self, topic_id: bytes, line: WholeLine) -> WholeLine | None:
@@ -179,6 +180,13 @@ class BrokerPolicies:
             return []
         counts, _ = await self._brokers.counts()  # A silent broker has a finding of its own.
         return [*error_findings(counts, may_describe), *binary_findings(counts, may_describe)]
+
+    def definition_findings(
+        self, image: Image, may_describe: Callable[[str], bool]
+    ) -> list[Finding]:
+        """Report the unconfirmed policies, and the masks that omit spans."""
+        spans = span_mask_findings(image, self._log_topics, self._otlp_logs_patterns, may_describe)
+        return [*unconfirmed_findings(image), *spans]
 
     async def close(self) -> None:
         """Reject the appends that still wait, and stop the workers."""

@@ -86,8 +86,7 @@ def _rewritten(
     sent = list(_decoded(appends))
     batches = [batch for own in sent for batch in own]
     finder = PartFinder(schemas, needs_unregistered=rules.masks_fields)
-    if rules.decodes:
-        finder.read(batch.decoded for batch in batches)
+    finder.read(batch.decoded for batch in batches)
     read_with = partial(_records_of, rules, batches, finder.parts, may_grow=may_grow)
     records = read_with(ParserSet.decode(rules.parsers))
     events = read_with(ONLY_EVENTS) if rules.reads_events else None

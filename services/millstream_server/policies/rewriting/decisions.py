@@ -1,9 +1,8 @@
 """Applies the policies of a topic to the records of a task. No I/O.
 
 Conditions use the filter of searches, with ``PolicyRule.mentions``. All conditions test the records
-as they were sent, and decoded if they have a schema. A policy without ``reads_schemas`` removes
-records only by their bytes, and masks them if either form meets its condition. If a part with a
-registered schema does not decode, no condition can be trusted: masks apply, and drops do not.
+as they were sent, and decoded if they have a schema. If a part with a registered schema does not
+decode, no condition can be trusted: masks apply, and drops do not.
 
 With ``search.mode=events``, a condition tests each record both as a log line and as an event. A
 mask needs either result, and a drop both. A mask thus covers every record that a search shows, a
@@ -14,16 +13,15 @@ counts as a binary match. It is only passed and counted where a rejection might 
 """
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
 
 from millstream.record.dead_letters import ORIGIN_HEADERS
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.derived_fields.fields import PrefixedField
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
+from millstream_server.logs.fields.split_lines import split_ids_in
+from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.messages import (
     ERRORS_QUERY,
     UNREGISTERED_PART,
@@ -32,21 +30,16 @@ from millstream_server.policies.rewriting.messages import (
     TopicRules,
 )
 from millstream_server.policies.rewriting.records.interface import TaskRecords
-from millstream_server.policies.rewriting.records.line_positions import positions_for
-from millstream_server.policies.rewriting.sampling.positions import BY_IDS, Sample, SampledLine
-from millstream_server.policies.rewriting.sampling.version_0_6 import BY_UNPADDED_IDS
-from millstream_server.policies.rewriting.version_0_6.conditions import (
-    MayHaveBeen,
-    has_changed_fields,
+from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
+from millstream_server.policies.rewriting.widened_conditions import (
+    reads_changed_derived_field,
+    reads_record,
+    widened_condition,
 )
-from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.compiled import CompiledFilter, compiled
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.prefilter.literals import Prefilter
-from millstream_server.search.terms.exists import Exists
 from millstream_server.search.terms.mentions import Mentions
-from millstream_server.search.terms.operators import AllOf, AnyOf, Not
 from millstream_server.search.terms.pieces import envelope_of, proves
-from millstream_server.search.terms.term import Term
 
 
 class DecidedRows(NamedTuple):
@@ -88,23 +81,19 @@ def decide_rows(
     for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:
             is_selected = _masked_by(rule, records, events, is_kept, stage)
-            is_further = _further_masked_by(rule, records, events, is_kept, is_selected)
-            found = records.mask(
-                rule.mask, is_selected | is_further, reads_schemas=rule.reads_schemas
-            )
-            spared = set(found.spared)
+            found = records.mask(rule.mask, is_selected)
+            spared = set()
             for row, is_certain in unregistered.items() if rule.mask.names_fields else ():
                 if is_kept[row] and row not in found.binary_parts:
                     found.binary_parts[row] = UNREGISTERED_PART
-                    if not (is_certain and is_selected[row] and rule.reads_schemas):
+                    if not (is_certain and is_selected[row]):
                         spared.add(row)
             if _has_any(found.is_changed):
                 affected[rule.name] = found.is_changed
             if found.binary_parts:
                 binary_parts[rule.name] = found.binary_parts
                 for row in found.binary_parts:
-                    passes = rule.passes_binary or row in spared or is_further[row]
-                    outcome = passed if passes else rejected
+                    outcome = passed if rule.passes_binary or row in spared else rejected
                     if rule.name not in outcome:
                         outcome[rule.name] = np.zeros(len(records), bool)
                     outcome[rule.name][row] = True
@@ -117,7 +106,8 @@ def decide_rows(
 
 def removed_errors(records: TaskRecords, is_kept: Booleans) -> Booleans:
     """Return the removed rows that are errors. The kept rows are not read."""
-    return _matching(ERRORS_QUERY, records.decoded, ~is_kept)
+    errors = ScanFilter(ERRORS_QUERY, parsers=records.parsers, mentions=Mentions.EVERYWHERE)
+    return _matching(compiled(errors), records.decoded, ~is_kept)
 
 
 def _masked_by(
@@ -130,29 +120,13 @@ def _masked_by(
     """Return the rows that meet a mask's condition, or whose line may meet it."""
     if not rule.where:
         return among
-    is_selected = _meeting(rule, records, events, among, decodes=rule.reads_schemas)
-    if rule.reads_schemas:
-        is_selected = is_selected | (among & records.with_unreadable_part())
-    is_selected = is_selected | _changed(rule, records, among & ~is_selected, matches=False)
-    for row, piece in _pieces(records, among & ~is_selected, stage).items():
-        is_selected[row] = not _is_checked(piece, stage)
+    is_selected = _meeting(rule, records, events, among) | (among & records.with_unreadable_part())
+    if not rule.reads_schemas:
+        condition = widened_condition(rule.where, records.parsers, reads_record)
+        is_selected |= _matching(condition, records, among & records.with_schema())
+    if stage is not SplitStage.KEPT:
+        is_selected[list(_pieces(records, among & ~is_selected, stage))] = True
     return is_selected
-
-
-def _further_masked_by(
-    rule: PolicyRule,
-    records: TaskRecords,
-    events: TaskRecords | None,
-    among: Booleans,
-    is_selected: Booleans,
-) -> Booleans:
-    """Return the rows that meet the condition of an unconfirmed mask only when they are decoded.
-    The mask rejects none of them."""
-    if rule.reads_schemas or records.decoded is records:
-        return np.zeros(len(among), bool)
-    among = among & ~is_selected
-    is_match = _meeting(rule, records, events, among, decodes=True)
-    return is_match | (among & records.with_unreadable_part())
 
 
 def _removed_by(
@@ -164,28 +138,23 @@ def _removed_by(
 ) -> Booleans:
     """Return the rows that a drop or a sample removes. They include no dead letter, because its
     sender gives up the original once the leader has acknowledged the append."""
-    is_match = _meeting(rule, records, events, among, decodes=rule.reads_schemas)
-    if rule.reads_schemas:
-        records = records.decoded
+    is_match = _meeting(rule, records, events, among)
+    records = records.decoded
     if _has_any(is_match):
         is_match = is_match & ~records.having_headers(ORIGIN_HEADERS)
-        if rule.reads_schemas and rule.where:
-            is_match &= ~records.with_unreadable_part()
+        if rule.where.strip():
+            # The first schema pauses a drop that predates schemas, but its task may be queued.
+            is_unread = records.with_unreadable_part if rule.reads_schemas else records.with_schema
+            is_match &= ~is_unread()
     if not _has_any(is_match):
         return is_match
     is_removed = is_match.copy()
     if rule.kept_share:
-        positions = records.positions(is_match, _sample_of(rule))
-        is_removed[is_match] = positions >= rule.kept_share
+        is_removed[is_match] = records.positions(is_match) >= rule.kept_share
     for row, piece in _pieces(records, is_match, stage).items():
         if split_ids_in(piece.headers):
-            is_removed[row] = not _is_checked(piece, stage) and _removes_piece(rule, piece)
-    return is_removed & ~_changed(rule, records, is_removed, matches=True)
-
-
-def _sample_of(rule: PolicyRule) -> Sample:
-    grouping = BY_IDS if rule.reads_schemas else BY_UNPADDED_IDS
-    return Sample(rule.kept_share, rule.uses_own_values, grouping)
+            is_removed[row] = _removes_piece(rule, piece)
+    return is_removed
 
 
 def _pieces(records: TaskRecords, among: Booleans, stage: SplitStage) -> dict[int, ParsedLine]:
@@ -197,32 +166,23 @@ def _pieces(records: TaskRecords, among: Booleans, stage: SplitStage) -> dict[in
     return {row: line for row, line in found.items() if len(split_ids_in(line.headers)) > 1}
 
 
-def _is_checked(piece: ParsedLine, stage: SplitStage) -> bool:
-    return stage >= SplitStage.CHECKED and has_kept_id(piece.headers)
-
-
 def _removes_piece(rule: PolicyRule, piece: ParsedLine) -> bool:
     """A sample ignores an ID in the text of a piece, because the other pieces lack it."""
     term, _ = compiled(ScanFilter(rule.where, mentions=Mentions.NOWHERE))
     if term is not None and not proves(piece, term):
         return False
     line = SampledLine(envelope_of(piece), time_ms=0, offset=0)
-    [position] = positions_for([line], _sample_of(rule))
+    [position] = line_positions([line])
     return bool(position >= rule.kept_share)
 
 
 def _meeting(
-    rule: PolicyRule,
-    records: TaskRecords,
-    events: TaskRecords | None,
-    among: Booleans,
-    *,
-    decodes: bool,
+    rule: PolicyRule, records: TaskRecords, events: TaskRecords | None, among: Booleans
 ) -> Booleans:
     """Return the rows that meet a policy's condition, in the safer of the readings."""
 
     def matching(read: TaskRecords, rows: Booleans) -> Booleans:
-        return _matching(rule.where, read.decoded if decodes else read, rows, rule.mentions)
+        return _matching(_condition_of(rule, read.parsers), read.decoded, rows)
 
     as_lines = matching(records, among)
     if events is None:
@@ -232,51 +192,18 @@ def _meeting(
     return as_lines | matching(events, among & ~as_lines)
 
 
-def _matching(
-    query: str, records: TaskRecords, among: Booleans, mentions: Mentions = Mentions.EVERYWHERE
-) -> Booleans:
-    term, prefilter = compiled(ScanFilter(query, parsers=records.parsers, mentions=mentions))
-    if term is None or not _has_any(among):
+def _condition_of(rule: PolicyRule, parsers: ParserSet) -> CompiledFilter:
+    if rule.mask and not rule.uses_own_values:
+        return widened_condition(rule.where, parsers, reads_record)
+    if rule.mask and not rule.reads_schemas:
+        return widened_condition(rule.where, parsers, reads_changed_derived_field)
+    return compiled(ScanFilter(rule.where, parsers=parsers, mentions=rule.mentions))
+
+
+def _matching(condition: CompiledFilter, records: TaskRecords, among: Booleans) -> Booleans:
+    if condition.term is None or not _has_any(among):
         return among
-    return records.matching(term, prefilter, among)
-
-
-def _changed(rule: PolicyRule, records: TaskRecords, among: Booleans, *, matches: bool) -> Booleans:
-    """Return the rows for which a policy of an earlier version may have had another result."""
-    is_changed = np.zeros(len(among), bool)
-    if not rule.uses_own_values and _has_any(among):
-        term, _ = compiled(ScanFilter(rule.where, mentions=Mentions.EVERYWHERE))
-        if term is not None:
-            is_changed[among] = records.may_have_differed(term, among, matches=matches)
-    if not rule.reads_schemas and _has_any(among):
-        for changed in (
-            _with_prefixed_values(rule.where),
-            _with_former_result(rule.where, rule.mentions, not matches),
-        ):
-            if changed is not None:
-                is_changed |= records.matching(changed, Prefilter(()), among)
-    return is_changed
-
-
-@lru_cache(maxsize=1024)
-def _with_former_result(query: str, mentions: Mentions, result: bool) -> Term | None:
-    """Return the term for the lines for which a query may have had a result in version 0.6.0, or
-    None if it reads no derived field that has changed since."""
-    term, _ = compiled(ScanFilter(query, mentions=mentions))
-    return MayHaveBeen(result, term) if term and has_changed_fields(term) else None
-
-
-@lru_cache(maxsize=1024)
-def _with_prefixed_values(query: str) -> Term | None:
-    """Return the term for the lines in which a query finds a value of ``@key.NAME`` or
-    ``@written.NAME`` that version 0.6.0 did not, or None if it names no such field."""
-    term, _ = compiled(ScanFilter(query, mentions=Mentions.EVERYWHERE))
-    terms = [
-        AllOf([Exists(field), Not(Exists(field.namesake).seeing(mentions=False))])
-        for field, _ in (term.conditions() if term else ())
-        if isinstance(field, PrefixedField)
-    ]
-    return AnyOf(terms) if terms else None
+    return records.matching(condition.term, condition.prefilter, among)
 
 
 def _has_any(rows: Booleans) -> bool:

@@ -24,11 +24,10 @@ class PolicyRule(Struct, frozen=True):
     #: The share of the selected lines that is stored. It is 0 for a drop, and 1 for a mask.
     kept_share: float
     mask: MaskRule | None = None
-    #: As in ``PolicyRecord``.
-    uses_own_values: bool = True
     #: As in ``MaskAction``.
     passes_binary: bool = False
-    #: As in ``PolicyRecord``.
+    #: As in ``PolicyRecord``. They say which terms an unconfirmed mask ignores.
+    uses_own_values: bool = True
     reads_schemas: bool = True
 
     @property
@@ -44,11 +43,9 @@ class SplitStage(IntEnum):
     SENT = 0
     #: They are whole lines, with the ids under which this broker is about to split them.
     WHOLE = 1
-    #: If an id has ``KEPT_ID_PREFIX``, a broker has applied the policies to the whole line.
-    CHECKED = 2
-    #: As ``CHECKED``, and a broker has kept the whole line of every record. This includes a
-    #: shortened span, which has no id, and may have lost the text that spared it from a drop.
-    KEPT = 3
+    #: A broker has applied the policies to the whole line of every record, and has kept it. This
+    #: includes a shortened span, which has no id, and may have lost the text that spared it.
+    KEPT = 2
 
 
 class TopicRules(Struct, frozen=True):
@@ -64,11 +61,6 @@ class TopicRules(Struct, frozen=True):
     is_log_topic: bool = True
     #: The topic has ``search.mode=events``, so conditions also test each record as an event.
     reads_events: bool = False
-
-    @property
-    def decodes(self) -> bool:
-        """False if all policies read only the stored bytes of a record with a schema."""
-        return any(rule.mask or rule.reads_schemas for rule in self.rules)
 
     @property
     def masks_fields(self) -> bool:

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from millstream.record.dead_letters import ORIGIN_HEADERS
 from millstream.v1 import policy_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
-from millstream_metadata.metadata_version import FIELDS_VERSION, KEPT_DEAD_LETTERS_VERSION
 from millstream_metadata.topics.search_mode import reads_events
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.names import invalid
@@ -25,7 +24,6 @@ from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.topic_scope import ENTRIES_MAX, Scope, names_topic
-from millstream_server.cluster.unconfirmed_policies import is_unconfirmed
 from millstream_server.logs.parsers.topic_parsers import rules_for
 from millstream_server.policies.binary_records import preview_warning
 from millstream_server.policies.definitions import condition_of, mentions_for, query_of, topic_rules
@@ -33,6 +31,7 @@ from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
 from millstream_server.policies.risks import definition_warnings, error_risk, risks_of
+from millstream_server.policies.unconfirmed import new_record
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.service import Searches
@@ -67,19 +66,13 @@ class PolicyPreviews:
     async def on_stored_lines(
         self, record: PolicyRecord, since: str, until: str, caller: Caller
     ) -> pb.TestPolicyResponse:
-        """Count the lines that a policy would have affected, and show the newest. An unconfirmed
-        policy is previewed as if it were confirmed."""
+        """Count the lines that a policy would have affected, and show the newest."""
         policy = record.policy
         response = pb.TestPolicyResponse(query=query_of(policy))
         response.warnings.extend(self._definition_warnings(policy, caller))
-        if is_unconfirmed(record, self._plane.image):
-            response.warnings.append(self._unconfirmed_warning(policy))
-            record = PolicyRecord(
-                policy=policy, hash_key=record.hash_key, uses_own_values=True, reads_schemas=True
-            )
         request = search_pb.SearchRequest(
             topics=self._searched_entries(policy, caller),
-            query=self._as_policy_reads(response.query, policy),
+            query=_as_policy_reads(response.query, policy),
             since=since,
             until=until,
         )
@@ -187,30 +180,16 @@ class PolicyPreviews:
         caller: Caller,
     ) -> None:
         masked = deepcopy(request)  # The checks append terms, which bind more tightly than OR.
-        masked.query = self._as_policy_reads(f"({response.query})", record.policy)
+        masked.query = _as_policy_reads(f"({response.query})", record.policy)
         checks = self._parser_checks(record, caller)
         response.warnings.extend(await checks.on_stored_lines(masked, response.topics))
 
     async def _error_count(self, records: Sequence[PlainRecord], topic: str, caller: Caller) -> int:
         """Count errors by dropping them in a worker, which also applies the topic's parsers."""
         policy = pb.Policy(name="errors", where=ERRORS_QUERY, drop=pb.DropAction())
-        rules = self._rules(PolicyRecord(policy=policy, uses_own_values=True), topic)
+        rules = self._rules(new_record(policy, b""), topic)
         rules = replace(rules, reads_events=False)  # The leaders count errors as log lines too.
         return (await self.lines.rewritten(rules, records, caller)).count(None)
-
-    def _as_policy_reads(self, query: str, policy: pb.Policy) -> str:
-        """Older leaders know only the reading of a search, which may find further lines."""
-        if not policy.where.strip() or self._plane.image.metadata_version < FIELDS_VERSION:
-            return query
-        return f"mentions=<{mentions_for(policy).name.lower()}> {query}"
-
-    def _unconfirmed_warning(self, policy: pb.Policy) -> str:
-        if self._plane.image.metadata_version < FIELDS_VERSION:
-            return "Until the cluster's upgrade is complete, the policy may remove fewer lines."
-        overlap = " The count includes lines that the sample has already chosen to keep."
-        return "This is the effect once the policy is confirmed." + (
-            overlap if policy.HasField("sample") else ""
-        )
 
     def _rules(self, record: PolicyRecord, topic_name: str) -> TopicRules:
         parsers = rules_for(self._plane.image, topic_name, self._log_topics) if topic_name else ()
@@ -247,7 +226,7 @@ class PolicyPreviews:
 
         async def selected_with(terms: str) -> Counter[str]:
             query = f"({condition_of(policy)}) {terms}" if policy.where.strip() else terms
-            query = self._as_policy_reads(query, policy)
+            query = _as_policy_reads(query, policy)
             lines, own_progress = await self._lines_by_topic(request, query, caller)
             failures[:] = failures or own_progress.failures
             return lines
@@ -256,8 +235,7 @@ class PolicyPreviews:
         if selected and removes_lines(policy):
             errors = await selected_with(ERRORS_QUERY)
             # A negated term in the first query would omit all pieces of long lines.
-            are_kept = self._plane.image.metadata_version >= KEPT_DEAD_LETTERS_VERSION
-            if are_kept and (dead_letters := await selected_with(_DEAD_LETTERS_QUERY)):
+            if dead_letters := await selected_with(_DEAD_LETTERS_QUERY):
                 selected -= dead_letters
                 errors -= await selected_with(f"{ERRORS_QUERY} {_DEAD_LETTERS_QUERY}")
         # Lines may have arrived between the searches.
@@ -344,6 +322,13 @@ class PolicyPreviews:
                 found[name] for name in unmatched
             )
             response.warnings.insert(0, preview_warning(record.policy, +found, is_exact=is_exact))
+
+
+def _as_policy_reads(query: str, policy: pb.Policy) -> str:
+    """Return a search that treats mentions as the policy does."""
+    if not policy.where.strip():
+        return query
+    return f"mentions=<{mentions_for(policy).name.lower()}> {query}"
 
 
 def _examples(

@@ -7,12 +7,6 @@ from typing import Any, Protocol
 
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import (
-    POLICIES_VERSION,
-    SCHEMAS_VERSION,
-    check_policies_allowed,
-    check_policy_confirmations_allowed,
-)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
@@ -23,16 +17,17 @@ from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.catalog.topic_items import TopicItems
 from millstream_server.cluster.topic_policies import is_compacted, names_topic_of, removes_lines
 from millstream_server.cluster.topic_scope import names_topic
-from millstream_server.cluster.unconfirmed_policies import (
-    is_unconfirmed,
-    would_read_schemas,
-    would_use_own_values,
-)
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.policies.definitions import checked_policy, mask_rule
-from millstream_server.policies.risks import condition_warnings, stored_risks, unconfirmed_risks
+from millstream_server.policies.risks import condition_warnings, stored_risks
 from millstream_server.policies.serving.previews import PolicyPreviews
+from millstream_server.policies.unconfirmed import (
+    edited_record,
+    is_unconfirmed,
+    new_record,
+    unconfirmed_risks,
+)
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     TOPIC,
@@ -65,7 +60,6 @@ class ApplyingBrokers(Protocol):
 class _Policies(TopicItems[pb.Policy, PolicyRecord]):
     noun = "policy"
     collection = "policies"
-    metadata_version = POLICIES_VERSION
     items_max = POLICIES_MAX
 
     def __init__(self, transaction: CatalogTransaction, method: str, confirm: bool = False) -> None:
@@ -88,17 +82,14 @@ class _Policies(TopicItems[pb.Policy, PolicyRecord]):
             if old.policy == wanted.policy and not confirms:
                 return False
             self._note_end(old)
-        self.transaction.change.policies.add(
-            policy=wanted.policy,
-            hash_key=old.hash_key if old else secrets.token_bytes(_HASH_KEY_BYTES),
-            updated_by=self.permissions.principal,
-            updated_ms=self.transaction.now_ms,
-            # No preview shows the lines that a mask would spare with the corrected fields.
-            uses_own_values=(confirms and removes_lines(wanted.policy))
-            or would_use_own_values(wanted.policy, self.image),
-            reads_schemas=(confirms and self.image.metadata_version >= SCHEMAS_VERSION)
-            or would_read_schemas(wanted.policy, self.image),
-        )
+        if old and not confirms:
+            record = edited_record(old, wanted.policy)
+        else:
+            hash_key = old.hash_key if old else secrets.token_bytes(_HASH_KEY_BYTES)
+            record = new_record(wanted.policy, hash_key)
+        record.updated_by = self.permissions.principal
+        record.updated_ms = self.transaction.now_ms
+        self.transaction.change.policies.append(record)
         return True
 
     def _note_end(self, old: PolicyRecord) -> None:
@@ -127,8 +118,6 @@ class PolicyServicer:
         )
 
         async def plan(transaction: CatalogTransaction) -> dict[str, Action]:
-            if request.confirm:
-                check_policy_confirmations_allowed(transaction.image.metadata_version)
             policies = _Policies(transaction, "ApplyPolicies", request.confirm)
             return await policies.apply(records, request.revisions, create_only=request.create_only)
 
@@ -181,17 +170,20 @@ class PolicyServicer:
     async def test(self, request: pb.TestPolicyRequest, caller: Caller) -> pb.TestPolicyResponse:
         """Preview a definition on stored lines, or on the lines of the request."""
         image = await self._store.newest_image()
-        check_policies_allowed(image.metadata_version)  # Older leaders cannot search for secrets.
         policy = checked_policy(request.policy, image)
         policy.name = policy.name or _DRAFT_NAME
         check_name("policy", policy.name)
         # With the stored key, a preview would compute hashes without the permission for that.
-        record = PolicyRecord(policy=policy, hash_key=secrets.token_bytes(_HASH_KEY_BYTES))
-        record.uses_own_values = would_use_own_values(policy, image)
-        record.reads_schemas = would_read_schemas(policy, image)
+        record = new_record(policy, secrets.token_bytes(_HASH_KEY_BYTES))
         if request.lines:
-            return await self._previews.on_given_lines(record, request.lines, caller)
-        return await self._previews.on_stored_lines(record, request.since, request.until, caller)
+            response = await self._previews.on_given_lines(record, request.lines, caller)
+        else:
+            since, until = request.since, request.until
+            response = await self._previews.on_stored_lines(record, since, until, caller)
+        old = image.catalog.policies.get(policy.name)
+        if old and is_unconfirmed(edited_record(old, policy), image):
+            response.warnings.append(_unconfirmed_warning(policy))
+        return response
 
     async def hash_value(
         self, request: pb.HashValueRequest, caller: Caller
@@ -238,6 +230,13 @@ def _fenced_warning(node_id: int) -> str:
     return (
         f"Broker {node_id} is down, and will apply the policies when it returns. If it is only cut "
         "off from the cluster, it may still store the lines that reach it unchanged until then."
+    )
+
+
+def _unconfirmed_warning(policy: pb.Policy) -> str:
+    overlap = " The count may include lines that the sample has already chosen to keep."
+    return "This is the effect once the policy is confirmed." + (
+        overlap if policy.HasField("sample") else ""
     )
 
 

@@ -100,8 +100,7 @@ class Caller(NamedTuple):
     #: The address of the trusted proxy that has named the host in ``address``, if there is one.
     proxy: str = ""
     #: True if a broker has applied the policies to the whole lines of all records of the call.
-    #: None if a forwarded call does not say so, like those of version 0.5.0.
-    has_checked_lines: bool | None = False
+    has_checked_lines: bool = False
     #: The header ``X-Scope-OrgID``, with which senders name a tenant of Loki. It grants no access.
     tenant: str = ""
 
@@ -231,7 +230,6 @@ class Callers:
         listener = self.listener
         if forwarded and LISTENER in metadata:
             listener = replace(listener, name=metadata[LISTENER])
-        checked = metadata.get(CHECKED_LINES) if forwarded else "0"
         return Caller(
             principal,
             address,
@@ -243,7 +241,7 @@ class Callers:
             listener=listener,
             groups=groups,
             proxy=proxy,
-            has_checked_lines=None if checked is None else checked == "1",
+            has_checked_lines=forwarded and metadata.get(CHECKED_LINES) == "1",
             tenant=metadata.get("x-scope-orgid", ""),
         )
 

@@ -13,12 +13,9 @@ from functools import partial
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import DerivedField
-from millstream_server.logs.fields.extraction.locations import Position, Source
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
-from millstream_server.logs.fields.own_values.levels import LEVEL
-from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.split_lines import has_kept_id, split_ids_in
+from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.operators import has_result
 from millstream_server.search.terms.secrets import HasSecret
@@ -27,7 +24,6 @@ from millstream_server.search.terms.words import Words
 
 # In a whole line of JSON, a word matches neither a key, nor an escape, nor text across two values.
 _JSON_SYNTAX = re.compile(r'"\s*[:,]|\\')
-_IN_LAYERS = (Source.LAYER, Source.LAYER_LEVEL)
 
 
 class IsConclusive:
@@ -79,22 +75,4 @@ def _is_reliable_match(piece: ParsedLine, term: Term) -> bool:
     if isinstance(field, DerivedField) or term.matches(ParsedLine(piece.topic, None, None, ())):
         return False
     # The text of another piece may override a header such as ``service`` or ``level``.
-    if field.is_own_in_headers and term.matches(envelope_of(piece)):
-        return True
-    # Only a broker writes such an id. A sender must not protect a whole event by copying it.
-    return has_kept_id(piece.headers) and _is_field_of_complete_event(piece, field)
-
-
-def _is_field_of_complete_event(piece: ParsedLine, field: LineField) -> bool:
-    values = field.read(piece)
-    is_in_layer = any(location.source in _IN_LAYERS for location, _ in values.own)
-    is_repeated = any(location.position is Position.REPEATED for location, _ in values.occurrences)
-    return is_in_layer and not is_repeated and _is_complete_event(piece)
-
-
-def _is_complete_event(piece: ParsedLine) -> bool:
-    """True for JSON or logfmt with a level and a message."""
-    layers = piece.shape.layers
-    is_structured = bool(layers) and (layers[0].is_object or layers[0].is_logfmt)
-    has_message = is_structured and piece.layers[0].inner is not None
-    return has_message and LEVEL.read(piece).rank is not None
+    return field.is_own_in_headers and term.matches(envelope_of(piece))

@@ -47,8 +47,6 @@ class HasTemplate:
         self._text = text
         self._template = None if is_exact else Phrase.of(text)
         self.on_field = on_field
-        #: True if no signature of version 0.6.0 has this text.
-        self.has_folders = former_text(text) != text
 
     def accepts(self, signature: Signature) -> bool:
         """True if the lines with this signature match."""

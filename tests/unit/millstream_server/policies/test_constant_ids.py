@@ -9,12 +9,7 @@ import pytest
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.traces.ids import normalized_id, request_id_of
 from millstream_server.policies.rewriting.messages import PolicyRule
-from millstream_server.policies.rewriting.sampling.positions import (
-    BY_IDS,
-    SampledLine,
-    id_position,
-    line_positions,
-)
+from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
 from tests.unit.millstream_server.policies.test_conditions import unaffected
 
 HALF = PolicyRule("p", "", 0.5)
@@ -31,13 +26,6 @@ def kept_count(rule, request_id):
 @pytest.mark.parametrize("constant", WORDS + OTHERS)
 def test_a_sample_keeps_its_share_of_the_lines_with_a_constant(constant):
     assert 70 < kept_count(HALF, constant) < 130
-
-
-@pytest.mark.parametrize("constant", WORDS)
-def test_an_old_sample_removes_no_further_lines_with_a_constant(constant):
-    count = kept_count(PolicyRule("p", "", 0.5, uses_own_values=False), constant)
-    were_all_kept = id_position(constant.lower().replace("-", "")) < 0.5
-    assert count == 200 if were_all_kept else 70 < count < 130
 
 
 @pytest.mark.parametrize("count", [10, 60])
@@ -64,9 +52,7 @@ def test_a_random_id_is_no_constant_even_without_digits(alphabet):
 def test_an_unknown_constant_keeps_its_share_of_the_minutes_and_an_id_does_not_move():
     def kept(request_id, step_ms):
         line = ParsedLine("", None, json.dumps({"request_id": request_id}).encode(), ())
-        return sum(
-            line_positions([SampledLine(line, n * step_ms, n) for n in range(200)], BY_IDS) < 0.5
-        )
+        return sum(line_positions([SampledLine(line, n * step_ms, n) for n in range(200)]) < 0.5)
 
     for constant in ("storefront", "worker-1", "celery-beat-01", "pool-2-thread-7"):
         assert 70 < kept(constant, 60_000) < 130

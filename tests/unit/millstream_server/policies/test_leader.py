@@ -18,12 +18,14 @@ from millstream_server.runtime.transport.forwarding import CLIENT
 from millstream_server.schemas.decoding.registry import KnownSchemas
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
+from tests.fakes.events import Events
 from tests.fakes.fetch_broker import reason
 from tests.fakes.kafka_batches import read_by_sdk
 from tests.waiting import until
 
 SECRETS = {"name": "pii", "topics": ["logs*"], "mask": {"detectors": ["email"]}}
 HEALTH = {"name": "health", "topics": ["logs*"], "where": "healthz", "drop": {}}
+CURRENT = {"uses_own_values": True, "reads_schemas": True}
 
 
 class HeldWorker:
@@ -56,7 +58,7 @@ def worker():
 async def node(tmp_path, worker):
     node = BrokerNode(FakeMetadata(), tmp_path, policy_workers=worker)
     await node.start()
-    change_catalog(node, policies=[{"policy": SECRETS}, {"policy": HEALTH}])
+    change_catalog(node, policies=[{"policy": SECRETS} | CURRENT, {"policy": HEALTH} | CURRENT])
     yield node
     await node.stop()
 
@@ -191,26 +193,37 @@ async def test_a_changed_policy_applies_to_lines_that_were_harmless_before(node)
 
 
 @pytest.mark.parametrize(
-    ("metadata", "version", "dropped"),
+    ("metadata", "dropped"),
     [
-        ({}, 15, 1),
-        ({CHECKED_LINES: "1"}, 16, 1),
-        ({CLIENT: "ipv4:127.0.0.1:1", CHECKED_LINES: "1"}, 16, 0),
-        ({CLIENT: "ipv4:127.0.0.1:1", CHECKED_LINES: "0"}, 15, 1),
-        ({CLIENT: "ipv4:127.0.0.1:1"}, 15, 0),
-        ({CLIENT: "ipv4:127.0.0.1:1"}, 16, 1),
+        ({}, 1),
+        ({CHECKED_LINES: "1"}, 1),
+        ({CLIENT: "ipv4:127.0.0.1:1", CHECKED_LINES: "1"}, 0),
+        ({CLIENT: "ipv4:127.0.0.1:1", CHECKED_LINES: "0"}, 1),
+        ({CLIENT: "ipv4:127.0.0.1:1"}, 1),
     ],
 )
-async def test_only_a_forwarding_broker_can_mark_pieces_as_checked(
-    node, metadata, version, dropped
-):
+async def test_only_a_forwarding_broker_can_mark_pieces_as_checked(node, metadata, dropped):
     topic_id = await node.lead("logs")
-    node.metadata.change(replace(node.metadata.image, metadata_version=version))
     payload = encode_records([b"healthz"], None, None, [[("split_line", b"0000456789abcdef")]])
     batch = build_batch(payload, record_count=1, base_timestamp_ms=1, max_timestamp_ms=1)
     call = node.stub.Produce([produce_request(topic_id, batch)], metadata=tuple(metadata.items()))
     [[result]] = [response.results async for response in call]
     assert (result.error, result.dropped_records) == (0, dropped)
+
+
+async def test_a_drop_that_predates_schemas_pauses_from_the_first_one_until_confirmed(
+    node,
+):
+    topic_id = await node.lead("logs")
+    change_catalog(node, policies=[{"policy": HEALTH, "uses_own_values": True}])
+    assert (await produce(node, topic_id, b"healthz")).dropped_records == 1
+    events = Events()
+    events.orders()
+    node.metadata.change(replace(node.metadata.image, schemas=events.registry))
+    await produce(node, topic_id, b"healthz ann@example.org")
+    assert await stored(node, topic_id) == [(1, b"healthz MASKED-pii")]
+    change_catalog(node, policies=[{"policy": HEALTH} | CURRENT])
+    assert (await produce(node, topic_id, b"healthz")).dropped_records == 1
 
 
 AVRO = b"\0\0\0\0\1\x16bo@shop.org\x88\x0e"

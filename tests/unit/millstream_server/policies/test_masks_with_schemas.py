@@ -15,8 +15,6 @@ from millstream.record.schema_ids import prefix
 from millstream.shared.varints import encode_varint
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.logs.parsers.definitions.rule import ParserRule
-from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.appends import rewrite_appends
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.policies.screen import PolicyScreen
@@ -409,7 +407,6 @@ def test_a_malformed_value_counts_as_a_match_if_its_schema_has_a_masked_name(eve
     for sent in (whole + b"x", whole[:-1]):
         assert fate(events, PINS, sent) == "rejected"
         assert fate(events, MaskRule("p", ("password",)), b"v", sent) == "rejected"
-        assert fate(events, PINS, sent, reads_schemas=False) == (None, sent, True)
         assert fate(events, MaskRule("p", fields=("other",)), sent) == (None, sent, False)
 
 
@@ -458,48 +455,18 @@ def test_an_expression_that_matches_half_of_a_character_is_binary(events):
     assert fate(events, MaskRule("p", regexes=(r"a\C",)), write("aé")) == "rejected"
 
 
-def test_an_unconfirmed_mask_rejects_only_what_it_rejected_before(events):
+def test_a_mask_tests_the_fields_of_a_record_and_not_its_framing(events):
     write = events.add("AVRO", record("A", field("pin", "int"), field("a", ["string", "bytes"])))
-    start = prefix(write.id) + long(1234)
-    mask = MaskRule("p", ("email",), ("pin",))
-    text, expected = (start + b"\0" + sized(each.encode()) for each in (EMAIL, MASKED))
-    assert fate(events, mask, text) == "rejected"
-    assert fate(events, EMAILS, text, reads_schemas=False) == (None, expected, False)
-    assert fate(events, PINS, text, reads_schemas=False) == (None, text, True)
-    data = start + b"\2" + sized(EMAIL.encode())
-    assert fate(events, mask, data, reads_schemas=False) == "rejected"
-    raw = MaskRule("p", regexes=(r"\x00Hsome",))
-    assert fate(events, raw, text, reads_schemas=False) == "rejected"
-    assert fate(events, raw, text) == (None, text, False)
+    text = prefix(write.id) + long(1234) + b"\0" + sized(EMAIL.encode())
+    assert fate(events, MaskRule("p", ("email",), ("pin",)), text) == "rejected"
+    assert fate(events, MaskRule("p", regexes=(r"\x00Hsome",)), text) == (None, text, False)
 
 
-def test_an_unconfirmed_mask_keeps_no_match_of_the_bytes_beside_a_masked_string(events):
-    write = events.add("AVRO", record("A", field("a", "string"), field("b", "string")))
-    mask = MaskRule("p", ("email", "password"), regexes=(r"\x08(\d{4})",))
-    assert fate(events, mask, write({"a": EMAIL, "b": "1234"}), reads_schemas=False) == "rejected"
-    sent, expected = (write({"a": f"password={each}", "b": "x"}) for each in ("hunter2", MASKED))
-    assert fate(events, mask, sent, reads_schemas=False) == (None, expected, False)
-
-
-@pytest.mark.parametrize("reads_schemas", [True, False])
-def test_a_log_line_whose_stray_zeros_read_as_a_registered_id_is_masked(events, reads_schemas):
+def test_a_log_line_whose_stray_zeros_read_as_a_registered_id_is_masked(events):
     events.orders(schema_id=ord("2"))
     line = "\0" * 4 + f"2026-01-02 INFO sent to {EMAIL}"
-    rules = TopicRules("t", (PolicyRule("p", "", 1.0, EMAILS, reads_schemas=reads_schemas),))
+    rules = TopicRules("t", (PolicyRule("p", "", 1.0, EMAILS),))
     [result] = rewrite_appends(rules, [[batch_of((None, line.encode(), []))]], events.schemas())
     assert [each[3] for each in records_in(*result.batches)] == [
         line.replace(EMAIL, MASKED).encode()
     ]
-
-
-def test_an_unconfirmed_mask_still_rejects_a_field_that_only_a_parser_finds(events):
-    value, header = events.add("JSON", {}).with_guid("paid with 1234")
-    groups = (("pin", "pin"),)
-    parser = ParserRule(
-        name="p", alternatives=((),), expression=r"with (?P<pin>\d+)", groups=groups
-    )
-    rule = PolicyRule("p", "", 1.0, PINS, reads_schemas=False)
-    rules = TopicRules("t", (rule,), ParserSet([parser]).encoded)
-    batch = batch_of((None, value, [("__value_schema_id", header)]))
-    for schemas in (Events().schemas(), events.schemas()):
-        assert rewrite_appends(rules, [[batch]], schemas)[0].rejected == (0,)

@@ -26,7 +26,6 @@ ERRORS = [
 ]
 
 
-@pytest.mark.parametrize("uses_own_values", [False, True])
 @pytest.mark.parametrize(
     ("where", "text", "is_dropped"),
     [
@@ -46,8 +45,8 @@ ERRORS = [
         ("level=debug", "level=debug msg=noise", False),
     ],
 )
-def test_a_drop_and_its_preview_need_proof_from_a_piece(where, text, is_dropped, uses_own_values):
-    assert effects(where, text, headers=HEADERS, uses_own_values=uses_own_values)[0] == is_dropped
+def test_a_drop_and_its_preview_need_proof_from_a_piece(where, text, is_dropped):
+    assert effects(where, text, headers=HEADERS)[0] == is_dropped
     piece = ParsedLine("logs", b"ann@example.org", text.encode(), HEADERS)
     assert parse_query(f"mentions=<both> {where}").matches(piece) == is_dropped
 
@@ -91,12 +90,6 @@ def test_a_shipped_error_keeps_a_last_piece_that_looks_like_an_event(where, even
     assert unaffected(PolicyRule("p", where, 0.0), texts, headers=last.headers) == texts
 
 
-def test_the_prefix_of_checked_lines_does_not_protect_a_complete_event():
-    rule = PolicyRule("p", "level=debug", 0.0)
-    texts = ["level=debug msg=noise", "with level=debug set"]
-    assert unaffected(rule, texts, headers=[("split_line", b"0000456789abcdef")]) == texts[1:]
-
-
 def test_a_sender_never_gives_its_pieces_the_prefix_of_checked_lines():
     ids = SplitIds("seed")
     assert not any(ids.at(offset).startswith(KEPT_ID_PREFIX) for offset in range(200_000))
@@ -108,9 +101,8 @@ def test_a_split_header_of_another_form_or_in_the_text_protects_no_line():
     assert not unaffected(rule, ['{"headers": {"split_line": "0000456789abcdef"}}'])
 
 
-@pytest.mark.parametrize("uses_own_values", [False, True])
-def test_a_sample_keeps_all_pieces_of_a_line_or_none(uses_own_values):
-    rule = PolicyRule("p", "headers.service=cart", 0.5, uses_own_values=uses_own_values)
+def test_a_sample_keeps_all_pieces_of_a_line_or_none():
+    rule = PolicyRule("p", "headers.service=cart", 0.5)
     counts = set()
     for number in range(1, 40):
         headers = [("service", b"cart"), ("split_line", b"%016x" % number)]

@@ -11,7 +11,7 @@ from tests.fakes.all_tiers import logs_in_all_tiers
 from tests.fakes.events import Events
 from tests.fakes.random_events import Member, schema_in
 from tests.fakes.schema_sources import field, record
-from tests.unit.millstream_server.policies.test_conditions_with_schemas import CUSTOMERS, stored
+from tests.unit.millstream_server.policies.test_conditions_with_schemas import stored
 from tests.unit.millstream_server.search.test_events_in_all_tiers import erased
 
 NUMBERS = [inf, -inf, nan, 2.0, -5.0]
@@ -73,13 +73,10 @@ async def test_an_infinite_bound_is_a_text_in_a_log_line(tmp_path):
 
 
 @pytest.mark.parametrize("copies", [1, 30])
-async def test_only_a_confirmed_policy_takes_the_infinity_of_an_event_for_a_number(copies):
+async def test_a_policy_takes_the_infinity_of_an_event_for_a_number(copies):
     events = Events()
     write = events.add("AVRO", record("Reading", field("x", "double"), field("customer", "string")))
-    event, masked = (write({"x": "Infinity", "customer": name}) for name in ("Ann", "MASKED-p"))
+    event = write({"x": "Infinity", "customer": "Ann"})
     lines = [b'{"x":"Infinity"}', b"x=Infinity", b"x=inf"]
     values = [event, *lines] * copies
     assert await stored(events, PolicyRule("p", "x>1", 0.0), values) == [None, *lines] * copies
-    assert await stored(events, PolicyRule("p", "x>1", 0.0, reads_schemas=False), values) == values
-    mask = PolicyRule("p", "NOT x>1", 1.0, CUSTOMERS, reads_schemas=False)
-    assert await stored(events, mask, [event] * copies) == [masked] * copies

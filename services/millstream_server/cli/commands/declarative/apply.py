@@ -16,7 +16,6 @@ from millstream_server.cli.commands.parsers import reports as parser_reports
 from millstream_server.cli.commands.parsers.affected_policies import warn_about_policies
 from millstream_server.cli.commands.policies import approval
 from millstream_server.cli.commands.policies import reports as policy_reports
-from millstream_server.cli.commands.policies.older_brokers import warn_about_older_brokers
 from millstream_server.cli.commands.policies.time_limits import CHANGE_S, FILE_PREVIEWS_S, limit_s
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import USER_PREFIX
@@ -123,7 +122,6 @@ def apply(
             planned = _when_ready(
                 invocation, deadline_s, lambda: admin.apply_policies(policies, validate_only=True)
             )
-            warn_about_older_brokers(invocation.output, admin)
             _confirm_policies(invocation, admin, policies, planned.actions, bool(parsers))
         if parsers:
             effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))

@@ -9,7 +9,6 @@ import typer
 
 from millstream_server.cli.commands.logs import arguments
 from millstream_server.cli.commands.policies import approval, options, reports
-from millstream_server.cli.commands.policies.older_brokers import warn_about_older_brokers
 from millstream_server.cli.commands.policies.stored_values import report_stored_values
 from millstream_server.cli.commands.policies.time_limits import CHANGE_S, PREVIEW_S, limit_s
 from millstream_server.cli.invocation.failures import UsageError
@@ -144,7 +143,6 @@ def _store(
     )
     changes = store(validate_only=True)
     action = changes.actions[policy.name]
-    warn_about_older_brokers(invocation.output, admin)
     trial = None
     if action != "unchanged":
         deadline_s = time.monotonic() + limit_s(invocation, PREVIEW_S)

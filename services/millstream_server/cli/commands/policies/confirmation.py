@@ -23,11 +23,11 @@ def confirm(
         ),
     ] = None,
 ) -> None:
-    """Let a policy from an older version use the corrected fields, and schemas.
+    """Confirm a policy from an older version whose meaning has changed.
 
-    Until then, the policy keeps every record that the older version would have kept, such as a JSON
-    access line that now has a level, or an Avro record whose fields are now known. The command
-    shows the stored lines that the policy would affect, and then asks. `--dry-run` only shows them.
+    Until then, a drop or a sample keeps every line, and a mask ignores the part of its condition
+    whose meaning has changed. The command shows the stored lines that the policy would affect, and
+    then asks. `--dry-run` only shows them.
     """
     output = invocation.output
     with invocation.admin() as admin:
@@ -36,9 +36,8 @@ def confirm(
         policies = [info.policy for info in infos]
         revisions = {info.name: info.revision for info in infos}
         names = [policy.name for policy in policies]
-        # This also reports an unfinished upgrade, in which an older broker lists no such policies.
-        changes = admin.apply_policies(policies, confirm=True, validate_only=True)
         if policies:
+            changes = admin.apply_policies(policies, confirm=True, validate_only=True)
             for policy in policies:
                 output.note(f"previewing policy {policy.name}")
                 deadline_s = time.monotonic() + limit_s(invocation, TEST_S)

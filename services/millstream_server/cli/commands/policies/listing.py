@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.commands.policies import options, reports
-from millstream_server.cli.commands.policies.older_brokers import warn_about_older_brokers
 from millstream_server.cli.invocation.invocation import Invocation
 
 
@@ -15,8 +14,6 @@ def list_policies(invocation: Invocation) -> None:
         label = user_labels(invocation.output, admin)
         labelled = [replace(info, updated_by=label(info.updated_by)) for info in infos]
         reports.show_policies(invocation.output, labelled)
-        if infos:
-            warn_about_older_brokers(invocation.output, admin)
 
 
 def describe(invocation: Invocation, name: options.Name) -> None:
@@ -25,7 +22,6 @@ def describe(invocation: Invocation, name: options.Name) -> None:
         info = admin.describe_policy(name)
         label = user_labels(invocation.output, admin)
         reports.show_policy(invocation.output, replace(info, updated_by=label(info.updated_by)))
-        warn_about_older_brokers(invocation.output, admin)
 
 
 def list_detectors(invocation: Invocation) -> None:

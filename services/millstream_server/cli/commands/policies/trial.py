@@ -9,7 +9,6 @@ from millstream.shared.wording import counted
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.logs.arguments import time_range_of
 from millstream_server.cli.commands.policies import options, reports
-from millstream_server.cli.commands.policies.older_brokers import warn_about_older_brokers
 from millstream_server.cli.commands.policies.stored_values import note_erase_command
 from millstream_server.cli.commands.policies.time_limits import TEST_S, limit_s
 from millstream_server.cli.invocation.failures import CommandError, UsageError
@@ -92,7 +91,6 @@ def try_policy(
         trial = admin.test_policy(
             policy, since=since_ms, until=until_ms, lines=lines, timeout=limit_s(invocation, TEST_S)
         )
-        warn_about_older_brokers(invocation.output, admin)
     output = invocation.output
     output.show(document(trial))
     if output.prints_tables:

@@ -25,11 +25,7 @@ from millstream_server.logs.masking.columns import MaskedRows, RecordColumns, ma
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
-from millstream_server.policies.rewriting.sampling.positions import Sample, sample_positions
-from millstream_server.policies.rewriting.version_0_5.rows import (
-    former_positions,
-    may_have_differed,
-)
+from millstream_server.policies.rewriting.sampling import sample_positions
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch
 from millstream_server.sealing.rows.from_batches import rows_from
@@ -88,6 +84,10 @@ class ColumnarRecords:
         """No row has a registered schema."""
         return self
 
+    def with_schema(self) -> Booleans:
+        """No row has a registered schema."""
+        return np.zeros(len(self), bool)
+
     def with_unreadable_part(self) -> Booleans:
         """No row has a registered schema."""
         return np.zeros(len(self), bool)
@@ -117,18 +117,11 @@ class ColumnarRecords:
         indexes = selected.one_by_one(selected.headers.having(SPLIT_HEADER))
         return {selected.rows.item(index): selected.line(index) for index in indexes}
 
-    def may_have_differed(self, term: Term, among: Booleans, *, matches: bool) -> Booleans:
-        """Return for each selected row whether version 0.5.0 may have had another result."""
-        return may_have_differed(term, self._selection(among), matches=matches)
-
-    def positions(self, among: Booleans, sample: Sample) -> NDArray[np.float64]:
+    def positions(self, among: Booleans) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
-        selected = self._selection(among)
-        if sample.uses_own_values:
-            return sample_positions(selected, sample.grouping)
-        return former_positions(selected, sample.kept_share)
+        return sample_positions(self._selection(among))
 
-    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
         """Mask some rows, except for their binary parts."""
         self._masked, found = mask_columns(
             rule,

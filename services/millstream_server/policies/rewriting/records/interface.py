@@ -13,7 +13,6 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
-from millstream_server.policies.rewriting.sampling.positions import Sample
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.terms.term import Term
 
@@ -37,6 +36,9 @@ class TaskRecords(Protocol):
     def decoded(self) -> "TaskRecords":
         """The same rows for conditions, with the decoded text of each part that has a schema."""
 
+    def with_schema(self) -> Booleans:
+        """Return the rows whose key or value has a registered schema."""
+
     def with_unreadable_part(self) -> Booleans:
         """Return the rows whose key or value has a registered schema, but does not decode."""
 
@@ -52,13 +54,10 @@ class TaskRecords(Protocol):
     def with_split_header(self, among: Booleans) -> dict[int, ParsedLine]:
         """Return the selected lines that have a header named ``SPLIT_HEADER``, by their rows."""
 
-    def may_have_differed(self, term: Term, among: Booleans, *, matches: bool) -> Booleans:
-        """Return for each selected row whether version 0.5.0 may have had another result."""
-
-    def positions(self, among: Booleans, sample: Sample) -> NDArray[np.float64]:
+    def positions(self, among: Booleans) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
 
-    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
         """Mask some rows, except for their binary parts."""
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:

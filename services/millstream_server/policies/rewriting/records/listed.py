@@ -22,11 +22,7 @@ from millstream_server.logs.masking.records import RawRecord, record_mask, with_
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
-from millstream_server.policies.rewriting.records.line_positions import positions_for
-from millstream_server.policies.rewriting.sampling.positions import Sample, SampledLine
-from millstream_server.policies.rewriting.version_0_5.rows import (
-    line_may_have_differed,
-)
+from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.terms.term import Term
@@ -71,6 +67,10 @@ class ListedRecords:
         """No row has a registered schema."""
         return self
 
+    def with_schema(self) -> Booleans:
+        """No row has a registered schema."""
+        return np.zeros(len(self), bool)
+
     def with_unreadable_part(self) -> Booleans:
         """No row has a registered schema."""
         return np.zeros(len(self), bool)
@@ -102,17 +102,12 @@ class ListedRecords:
         rows = [row for row in _rows(among) if name in dict(self._sent[row].headers)]
         return {row: self._line(row) for row in rows}
 
-    def may_have_differed(self, term: Term, among: Booleans, *, matches: bool) -> Booleans:
-        """Return for each selected row whether version 0.5.0 may have had another result."""
-        lines = map(self._line, _rows(among))
-        return np.array([line_may_have_differed(term, line, matches=matches) for line in lines])
-
-    def positions(self, among: Booleans, sample: Sample) -> NDArray[np.float64]:
+    def positions(self, among: Booleans) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
         lines = [SampledLine(self._line(row), self._times_ms[row], row) for row in _rows(among)]
-        return positions_for(lines, sample)
+        return line_positions(lines)
 
-    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
         """Mask some rows, except for their binary parts."""
         mask = record_mask(rule, self.parsers)
         found = MaskedRows(np.zeros(len(is_selected), bool), {})

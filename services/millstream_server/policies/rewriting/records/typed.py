@@ -14,12 +14,7 @@ from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import TaskRecords
 from millstream_server.policies.rewriting.records.listed import ListedRecords
-from millstream_server.policies.rewriting.records.typed_parts import (
-    TypedPart,
-    keeps_match,
-    masked_part,
-    matches_bytes,
-)
+from millstream_server.policies.rewriting.records.typed_parts import TypedPart, masked_part
 from millstream_server.sealing.rows.decoding import DecodedBatch
 
 
@@ -36,6 +31,12 @@ class _RecordsWithParts(ListedRecords):
     ) -> None:
         super().__init__(topic, parsers, batches, may_grow=may_grow, is_log_topic=is_log_topic)
         self._parts = parts
+
+    def with_schema(self) -> Booleans:
+        """Return the rows with a part."""
+        has_schema = super().with_schema()
+        has_schema[list(self._parts)] = True
+        return has_schema
 
     def with_unreadable_part(self) -> Booleans:
         """Return the rows with a part that should decode, but does not."""
@@ -62,15 +63,14 @@ class TypedRecords(_RecordsWithParts):
             is_log_topic=self._is_log_topic,
         )
 
-    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
         """Mask the unconstrained strings of the parts that decode, and all other text. A part that
         does not decode is also searched like any binary one."""
         mask = record_mask(rule, self.parsers)
         before = {row: self._masked[row] for row in self._parts if is_selected[row]}
         for row, record in before.items():
             self._masked[row] = _replaced(record, dict.fromkeys(_lines_of(self._parts[row])))
-        found = super().mask(rule, is_selected, reads_schemas=reads_schemas)
-        spared = set()
+        found = super().mask(rule, is_selected)
         for row, record in before.items():
             masked = {}
             for part in self._parts[row]:
@@ -79,22 +79,10 @@ class TypedRecords(_RecordsWithParts):
                 if part.line is not None:
                     masked[part.name] = data
                 found.is_changed[row] |= data != sent
-                # A policy that predates schemas has judged the part by its bytes. For a part
-                # without a line, ``super().mask`` has done so again, and may have found a log line.
-                is_in_doubt = (
-                    not reads_schemas
-                    and part.line is not None
-                    and (has_secret or data == sent or keeps_match(mask, sent, data))
-                )
-                if is_in_doubt and matches_bytes(mask, part, record):
+                if has_secret:
                     found.binary_parts.setdefault(row, part.name)
-                    spared.discard(row)
-                elif has_secret and row not in found.binary_parts:
-                    found.binary_parts[row] = part.name
-                    if not reads_schemas:
-                        spared.add(row)
             self._masked[row] = _replaced(self._masked[row], masked)
-        return found._replace(spared=spared)
+        return found
 
 
 class _DecodedRecords(_RecordsWithParts):

@@ -117,13 +117,13 @@ def masked_part(
             # Its bytes lack the names of its fields, and other readers may ignore its flaw.
             return data, part.is_unreadable_in(record) and _has_masked_name(mask, part.decoder)
         # A library accepts more, such as an ``Any`` with a malformed message.
-        return data, bool(mask.finder.find(part.line)) or matches_bytes(mask, part, record)
+        return data, bool(mask.finder.find(part.line)) or _matches_bytes(mask, part, record)
     if part.line is None:
         return data, has_secret or rest != framed.rest
     return data[: len(data) - len(framed.rest)] + rest, has_secret
 
 
-def matches_bytes(mask: RecordMask, part: TypedPart, record: RawRecord) -> bool:
+def _matches_bytes(mask: RecordMask, part: TypedPart, record: RawRecord) -> bool:
     """True if a mask matches a part without its schema, where formats and parsers apply."""
     data: bytes = getattr(record, part.name)
     if part.name == "key":
@@ -131,12 +131,6 @@ def matches_bytes(mask: RecordMask, part: TypedPart, record: RawRecord) -> bool:
     else:
         [masked] = mask.masked_values([data], [record.text_headers()], may_grow=True)
     return masked != data or mask.has_hidden_secret(data)
-
-
-def keeps_match(mask: RecordMask, sent: bytes, masked: bytes) -> bool:
-    """True if a secret that a mask finds in a part without its schema is still there."""
-    remaining = set(mask.secrets_in(None, masked, ()))
-    return bool(remaining) and not remaining.isdisjoint(mask.secrets_in(None, sent, ()))
 
 
 def _masked_rest(

@@ -1,107 +1,74 @@
-"""A drop from before an upgrade removes further lines only after ``millstream policy confirm``."""
+"""A drop of version 0.5.0 keeps every line until ``millstream policy confirm``."""
 
-from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
 
-from millstream import Admin, NewTopic, Parser, Policy, Producer, Schema, UnsupportedError
-from millstream.record.schema_ids import prefix
-from millstream.testing import Cluster
+from millstream import Admin, Producer
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.main import main
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.restored import committed_values
+from tests.compatibility.release import unpack
+from tests.compatibility.stored_archive import archive_settings
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-POLICY = Policy("chatty", "logs", where="level=info", drop=True)
-JSON_PARSER = Parser("short", nginx='{"s":$status}')
-ACCESS = b'{"request": "GET / HTTP/1.1", "status": 200}'
+# The snapshot of this release has the drop `noise` and the sample `chatty` on this topic.
+RELEASE_0_5 = "17baa92"
+TOPIC = "policed.plain"
 
 
-@contextmanager
-def started(folder, version):
-    with (
-        Cluster(folder=folder, metadata_version_max=version) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        yield cluster.bootstrap_servers, admin
+@pytest.fixture
+def address(tmp_path):
+    folder = tmp_path / "node"
+    unpack(RELEASE_0_5, folder)
+    node = EmbeddedNode(
+        folder, log_retention_ms=-1, authentication_mode="optional", **archive_settings(folder)
+    )
+    node.start()
+    yield node.address
+    node.stop()
 
 
-def stored_after_sending(address):
+def noise_after_sending(address):
     with Producer(bootstrap_servers=address) as producer:
-        for line in (b"INFO paid", ACCESS):
-            producer.send("logs", line)
-    return list(committed_values("logs", bootstrap_servers=address).values())
+        producer.send_and_wait(TOPIC, b"new noise")
+    return list(committed_values(TOPIC, bootstrap_servers=address).values()).count(b"new noise")
 
 
-def test_a_drop_keeps_the_lines_that_gain_a_level_until_it_is_confirmed(
-    tmp_path, capsys, caplog, monkeypatch
-):
+def test_a_drop_keeps_every_line_until_it_is_confirmed(address, capsys, caplog, monkeypatch):
     # The command line changes these levels, and caplog restores them.
     for name in ("millstream", "millstream.reach", "millstream.offsets"):
         caplog.set_level("NOTSET", name)
 
     def run(command):
         main([*command.split(), "-b", address])
-        return "".join(capsys.readouterr())
+        return " ".join("".join(capsys.readouterr()).split())
 
-    with started(tmp_path, 15) as (address, admin):
-        admin.create_topics([NewTopic("logs", 1)])
-        assert "upgrade is unfinished" in run("policy confirm --yes")
-        assert "reports that searches with @duration_ms need" in run("search logs @duration_ms<5")
-        admin.apply_policies([POLICY])
-        assert "need metadata version 16" in run("policy confirm --yes")
-        with pytest.raises(UnsupportedError, match="unfinished: policies with @duration_ms"):
-            admin.apply_policies([replace(POLICY, where="@duration_ms<5")])
-        with pytest.raises(UnsupportedError, match="write JSON need metadata version 16"):
-            admin.apply_parsers([JSON_PARSER])
-
-    with started(tmp_path, 0) as (address, admin):
-        wait_until(lambda: "millstream policy confirm" in run("health"))
-        assert "1 policy still uses the field rules" in run("health")
-        admin.apply_parsers([JSON_PARSER], validate_only=True)
-        assert admin.apply_policies([POLICY]).actions == {"chatty": "unchanged"}
-        admin.apply_policies([replace(POLICY, topics="@logs")])
-        assert stored_after_sending(address) == [ACCESS]
-        assert ACCESS.decode() in run("policy confirm --dry-run")
+    with Admin(bootstrap_servers=address) as admin:
+        wait_until(lambda: "2 drops or samples keep every line" in run("health"))
+        policy = admin.describe_policy("noise").policy
+        assert admin.apply_policies([policy]).actions == {"noise": "unchanged"}
+        admin.apply_policies([replace(policy, topics=TOPIC)])
+        assert noise_after_sending(address) == 1
+        assert "new noise" in run("policy confirm --dry-run")
+        assert "once the policy is confirmed" in run("policy test noise")
         assert "pass --yes" in run("policy confirm")
-        for command in ("policy list", "policy describe chatty"):
-            assert "millstream policy confirm chatty" in run(command)
+        for command in ("policy list", "policy describe noise"):
+            assert "is paused and keeps every line" in run(command)
+            assert "millstream policy confirm noise" in run(command)
 
-        edited = replace(POLICY, topics="logs*")
         with monkeypatch.context() as patch:
-            patch.setattr(Invocation, "confirm", lambda *_: admin.apply_policies([edited]))
+            patch.setattr(Invocation, "confirm", lambda *_: admin.apply_policies([policy]))
             assert "was changed meanwhile" in run("policy confirm")
-        info = admin.describe_policy("chatty")
-        assert (info.policy, info.unconfirmed) == (edited, True)
+        info = admin.describe_policy("noise")
+        assert (info.policy, info.unconfirmed) == (policy, True)
 
-        assert "would drop 1 of 1 line" in run("policy confirm chatty --yes")
-        assert stored_after_sending(address) == [ACCESS]
+        assert "would drop 1 of" in run("policy confirm noise --yes")
+        assert noise_after_sending(address) == 1
+        assert "1 drop or sample keeps every line" in run("health")
+        run("policy confirm --yes")
         assert "confirm" not in run("health") + run("policy list")
         assert "nothing to confirm" in run("policy confirm")
-
-
-def test_a_drop_keeps_the_records_of_a_new_schema_until_it_is_confirmed(tmp_path):
-    def stored_count():
-        with Producer(bootstrap_servers=address) as producer:
-            producer.send("logs", value)
-        return len(committed_values("logs", bootstrap_servers=address))
-
-    with started(tmp_path, 16) as (address, admin):
-        admin.create_topics([NewTopic("logs", 1)])
-        admin.apply_policies([POLICY])
-    with started(tmp_path, 17) as (address, admin):
-        wait_until(lambda: admin.describe_quorum().metadata_version == 17)
-        assert not admin.describe_policy("chatty").unconfirmed
-        fields = '[{"name": "level", "type": "string"}]'
-        schema = Schema(f'{{"type": "record", "name": "Line", "fields": {fields}}}')
-        value = prefix(admin.register_schema("logs-value", schema).version.id) + b"\x08info"
-        admin.apply_policies([POLICY])
-        assert "predates schemas" in admin.describe_policy("chatty").risks[0]
-        assert stored_count() == 1
-        assert admin.test_policy(POLICY).affected_lines == 1
-        admin.apply_policies([POLICY], confirm=True)
-        assert not admin.describe_policy("chatty").unconfirmed
-        assert stored_count() == 1

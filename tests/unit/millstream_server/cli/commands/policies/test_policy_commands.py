@@ -513,19 +513,3 @@ def test_dropped_errors_are_reported_without_a_failing_exit_code(run, admin, add
     send(address, topic, LINES)
     for printed in (run("list"), run("", group="health"), run("health --wait", group="cluster")):
         assert "policy `p` has dropped 1 error line in the last 15 minutes" in printed
-
-
-@pytest.mark.parametrize(
-    ("version", "warning_count"), [("0.5.0", 1), ("0.6.0.dev0", 0), ("0.10.0", 0)]
-)
-def test_commands_say_that_an_older_broker_cannot_assess_the_risks(
-    run, admin, monkeypatch, tmp_path, version, warning_count
-):
-    cluster = admin.describe_cluster()
-    older = replace(cluster, nodes=tuple(replace(node, version=version) for node in cluster.nodes))
-    monkeypatch.setattr(Admin, "describe_cluster", lambda _: older)
-    file = tmp_path / "cluster.json"
-    file.write_text(json.dumps({"policies": [{"name": "p", "topics": "@logs", "mask": "jwt"}]}))
-    commands = ("create p @logs --mask jwt", "alter p --mask email", "test p", "list", "describe p")
-    for printed in (*map(run, commands), run(f"apply {file}", group="cluster")):
-        assert " ".join(printed.split()).count("too old to assess") == warning_count

@@ -8,7 +8,7 @@ An ID such as ``checkout`` or ``worker-1`` may be an unknown constant. Its posit
 minute, which divides few requests, and lets a constant keep its share of the minutes.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 from zlib import crc32
 
@@ -30,38 +30,9 @@ _NO_GROUP = -1
 # A group is a checksum of 32 bits, plus this flag if its ID may be a constant.
 _DOUBTFUL = 1 << 32
 _MINUTE_MS = 60_000
-
-
-class Grouping(NamedTuple):
-    """Determines which lines share a position."""
-
-    #: The first of these fields in which a line has an ID identifies its group.
-    fields: Sequence[LineField]
-    #: Returns None for a text that is not an ID.
-    normalize: Callable[[str | None], str | None]
-    #: True if an ID that may be a constant gets a new position every minute.
-    moves_doubtful_ids: bool = True
-    #: True if a decimal trace ID has the position of its hexadecimal spelling.
-    decodes_ids: bool = False
-
-    def group_of(self, field: LineField, text: str | None) -> int:
-        """Return the group for a field's text, or ``_NO_GROUP``."""
-        return _group_of(self.normalize(decoded_id(field.name, text) if self.decodes_ids else text))
-
-
-#: The last field keeps the pieces of a long line together.
-BY_IDS = Grouping(
-    tuple(map(LineField, (*GROUPING_NAMES, SPLIT_HEADER))), normalized_id, decodes_ids=True
-)
-
-
-class Sample(NamedTuple):
-    """The parts of a policy that determine the positions of lines."""
-
-    kept_share: float
-    #: As in ``PolicyRecord``. Without it, the grouping of version 0.5.0 applies instead.
-    uses_own_values: bool
-    grouping: Grouping
+# The first of these fields in which a line has an ID identifies its group. The last one keeps the
+# pieces of a long line together.
+_ID_FIELDS = tuple(map(LineField, (*GROUPING_NAMES, SPLIT_HEADER)))
 
 
 class SampledLine(NamedTuple):
@@ -72,15 +43,15 @@ class SampledLine(NamedTuple):
     offset: int
 
 
-def sample_positions(rows: SelectedRows, grouping: Grouping) -> NDArray[np.float64]:
+def sample_positions(rows: SelectedRows) -> NDArray[np.float64]:
     """Return the position of each row. Lines without an ID are independent of each other."""
     groups: Integers = np.full(len(rows), _NO_GROUP, np.int64)
-    for field in grouping.fields:
+    for field in _ID_FIELDS:
         is_open = groups == _NO_GROUP
         if not is_open.any():
             break
-        groups[is_open] = _groups_by(field, grouping, rows, is_open)
-    groups = _in_minutes(groups, rows.times_ms, grouping)
+        groups[is_open] = _groups_by(field, rows, is_open)
+    groups = _in_minutes(groups, rows.times_ms)
     alone = rows.take(groups == _NO_GROUP)
     checksums = integers_of(
         map(crc32, listed(taken(rows.block.values, alone.rows), b"")), len(alone)
@@ -89,22 +60,17 @@ def sample_positions(rows: SelectedRows, grouping: Grouping) -> NDArray[np.float
     return _spread(groups)
 
 
-def line_positions(lines: Sequence[SampledLine], grouping: Grouping) -> NDArray[np.float64]:
+def line_positions(lines: Sequence[SampledLine]) -> NDArray[np.float64]:
     """Return ``sample_positions`` for records that are not in columns."""
-    groups: Integers = np.array([_group_of_line(each.line, grouping) for each in lines])
+    groups: Integers = np.array([_group_of_line(each.line) for each in lines])
     own = np.array([(crc32(line.value), time_ms, offset) for line, time_ms, offset in lines])
-    groups = _in_minutes(groups, own[:, 1], grouping)
+    groups = _in_minutes(groups, own[:, 1])
     return _spread(np.where(groups == _NO_GROUP, _own_group(*own.T), groups))
 
 
-def id_position(normalized: str) -> float:
-    """Return the position of the lines with an ID that does not move."""
-    return float(_spread(np.array([_group_of(normalized) & ~_DOUBTFUL]))[0])
-
-
-def _in_minutes(groups: Integers, times_ms: Integers, grouping: Grouping) -> Integers:
+def _in_minutes(groups: Integers, times_ms: Integers) -> Integers:
     """Replace the flag of each doubtful group with the minute of its line."""
-    minutes = times_ms // _MINUTE_MS if grouping.moves_doubtful_ids else 0
+    minutes = times_ms // _MINUTE_MS
     return np.where(groups >= _DOUBTFUL, (groups & ~_DOUBTFUL) + minutes * _DOUBTFUL, groups)
 
 
@@ -113,20 +79,18 @@ def _own_group(checksums: Integers, times_ms: Integers, offsets: Integers) -> In
     return (checksums << 20) + (times_ms << 10) + offsets
 
 
-def _group_of_line(line: ParsedLine, grouping: Grouping) -> int:
-    groups = (grouping.group_of(field, field.read(line).main_text) for field in grouping.fields)
+def _group_of_line(line: ParsedLine) -> int:
+    groups = (_group_of(field, field.read(line).main_text) for field in _ID_FIELDS)
     return next((group for group in groups if group != _NO_GROUP), _NO_GROUP)
 
 
-def _groups_by(
-    field: LineField, grouping: Grouping, rows: SelectedRows, is_wanted: NDArray[np.bool_]
-) -> Integers:
+def _groups_by(field: LineField, rows: SelectedRows, is_wanted: NDArray[np.bool_]) -> Integers:
     """Return a checksum of the field's value for each wanted row, or ``_NO_GROUP``."""
     cells = rows.table([field.name]).cells(field.name)
-    distinct = (grouping.group_of(field, _text_of(cell)) for cell in cells.distinct)
+    distinct = (_group_of(field, _text_of(cell)) for cell in cells.distinct)
     groups = integers_of(distinct, len(cells.distinct))[cells.codes]
     for index in rows.one_by_one(cells.irregular() & is_wanted):
-        groups[index] = grouping.group_of(field, field.read(rows.line(index)).main_text)
+        groups[index] = _group_of(field, field.read(rows.line(index)).main_text)
     return groups[is_wanted]
 
 
@@ -134,7 +98,9 @@ def _text_of(cell: Cell) -> str | None:
     return None if cell is IRREGULAR else as_readings(cell).value
 
 
-def _group_of(normalized: str | None) -> int:
+def _group_of(field: LineField, text: str | None) -> int:
+    """Return the group for a field's text, or ``_NO_GROUP``."""
+    normalized = normalized_id(decoded_id(field.name, text))
     if normalized is None:
         return _NO_GROUP
     checksum = crc32(normalized.encode("utf-8", "replace"))

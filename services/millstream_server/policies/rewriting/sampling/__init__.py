@@ -1,1 +1,0 @@
-"""Chooses the lines that a sample keeps."""
