@@ -31,7 +31,7 @@ from millstream_server.erasure.broker.servicer import BROKER_ERASURE_SERVICE, ER
 from millstream_server.logs.ingestion.loki.receiver import LOKI_PUSH_SERVICE
 from millstream_server.logs.ingestion.text.receiver import TEXT_UPLOAD_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
-from millstream_server.parsers.servicer import PARSER_SERVICE
+from millstream_server.parser_service.servicer import PARSER_SERVICE
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE
 from millstream_server.policies.serving.servicer import POLICY_SERVICE
 from millstream_server.queues.broker.servicer import QUEUE_LOG_SERVICE

@@ -79,8 +79,8 @@ from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.otlp.trace_topic import TraceTopic
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.logs.parsers.topic_parsers import rules_for
-from millstream_server.parsers.servicer import PARSER_SERVICE, ParserServicer
-from millstream_server.parsers.trials import Trials, trial_workers
+from millstream_server.parser_service.servicer import PARSER_SERVICE, ParserServicer
+from millstream_server.parser_service.trials import Trials, trial_workers
 from millstream_server.policies.broker.feature import BrokerPolicies
 from millstream_server.queues.broker.feature import BrokerQueues
 from millstream_server.records.broker.decoding import decode_in_worker

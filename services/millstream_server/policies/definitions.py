@@ -9,13 +9,13 @@ from millstream_metadata.topics import search_mode
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_topics, invalid
-from millstream_server.cluster.topic_policies import is_compacted, policies_of, removes_lines
 from millstream_server.logs.masking.rule import MaskRule, check_rule
 from millstream_server.logs.parsers.definitions.block_text import without_final_breaks
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.logs.parsers.topic_parsers import rules_for
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
+from millstream_server.policies.topics import is_compacted, policies_of, removes_lines
 from millstream_server.policies.unconfirmed import is_paused
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.request import check_query

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from millstream.shared.query_quotes import query_hint
 from millstream.shared.wording import counted
 from millstream.v1 import policy_service_pb2 as pb
-from millstream_server.cluster.topic_policies import removes_lines
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX
 from millstream_server.policies.definitions import condition_of, normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
+from millstream_server.policies.topics import removes_lines
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.masked_values import masked_values
 from millstream_server.search.language.parser import has_trace_id_terms

@@ -17,7 +17,7 @@ from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
-from millstream_server.cluster.topic_policies import removes_lines
+from millstream_server.policies.topics import removes_lines
 
 _CHANGED_DERIVED_FIELD = re.compile(r"@duration_ms|@pattern|(?<![\w.@/-])@(?:key|written)(?=\.)")
 _PAUSED = "is paused and keeps every line"

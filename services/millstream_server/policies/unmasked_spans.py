@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from millstream_metadata.image import Image
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
-from millstream_server.cluster.topic_policies import names_topic_of, removes_lines
+from millstream_server.policies.topics import names_topic_of, removes_lines
 from millstream_server.runtime.text.log_topics import LogTopics
 
 

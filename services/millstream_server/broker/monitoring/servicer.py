@@ -21,7 +21,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.broker.disk_space.servicer import is_limited_topic
 from millstream_server.broker.features.alerts import AlertFeature
-from millstream_server.broker.features.policies import PolicyFeature
+from millstream_server.broker.features.append_rewriting import AppendRewriting
 from millstream_server.broker.forwarding.group_listing import describe_lag
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.queue_listing import list_queues
@@ -68,7 +68,7 @@ class MonitoringServicer:
         plane: MetadataPlane,
         peers: Peers,
         alerts: AlertFeature,
-        policies: PolicyFeature,
+        policies: AppendRewriting,
         context: BrokerContext,
     ) -> None:
         self._alerts = alerts

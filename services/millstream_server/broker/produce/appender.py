@@ -15,7 +15,7 @@ from millstream.record import build_batch, compress, decompress, parse_header
 from millstream.record.batch import ATTRIBUTE_CONTROL, CODEC_MASK
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.features.policies import PolicyFeature
+from millstream_server.broker.features.append_rewriting import AppendRewriting
 from millstream_server.broker.features.schemas import SchemaFeature
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.group_validation import codec_of, validate_group
@@ -45,7 +45,7 @@ class Appender:
         self,
         replicas: Replicas,
         joins: TransactionJoiner,
-        policies: PolicyFeature,
+        policies: AppendRewriting,
         schemas: SchemaFeature,
     ) -> None:
         self._policies = policies

@@ -5,5 +5,5 @@
 - ``bulk`` does the same for many lines, with the same results.
 - ``topic_parsers`` finds the rules of a topic.
 
-The package ``millstream_server.parsers`` stores, lists and tests the definitions.
+The package ``millstream_server.parser_service`` stores, lists and tests the definitions.
 """

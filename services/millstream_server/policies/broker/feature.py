@@ -54,7 +54,7 @@ _LINE_TIMEOUT_S = 60
 
 
 class BrokerPolicies:
-    """Implements ``PolicyFeature`` and ``LinePolicies``."""
+    """Implements ``AppendRewriting`` and ``LinePolicies``."""
 
     def __init__(self, workers: RewriteWorkers | None, clock: Clock) -> None:
         """``workers`` replaces the worker processes."""

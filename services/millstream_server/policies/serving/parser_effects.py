@@ -15,12 +15,12 @@ from millstream.v1.parser_service_pb2 import PolicyEffect
 from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord, PolicyRecord
-from millstream_server.cluster.topic_policies import removes_lines
 from millstream_server.logs.masking.replacements import REPLACEMENT_PREFIX
 from millstream_server.logs.parsers.topic_parsers import decode_rule
 from millstream_server.policies.definitions import condition_of, topic_rules
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.serving.previews import PolicyPreviews
+from millstream_server.policies.topics import removes_lines
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics, selects
 from millstream_server.search.language.needs import needs_of

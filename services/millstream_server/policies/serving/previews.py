@@ -22,7 +22,6 @@ from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.topic_scope import ENTRIES_MAX, Scope, names_topic
 from millstream_server.logs.parsers.topic_parsers import rules_for
 from millstream_server.policies.binary_records import preview_warning
@@ -31,6 +30,7 @@ from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
 from millstream_server.policies.risks import definition_warnings, error_risk, risks_of
+from millstream_server.policies.topics import is_compacted, removes_lines
 from millstream_server.policies.unconfirmed import new_record
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code

@@ -15,13 +15,13 @@ from millstream_server.catalog.limits import POLICIES_MAX, POLICY_TOPICS_MAX
 from millstream_server.catalog.names import check_name, invalid, printable_name
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.catalog.topic_items import TopicItems
-from millstream_server.cluster.topic_policies import is_compacted, names_topic_of, removes_lines
 from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.policies.definitions import checked_policy, mask_rule
 from millstream_server.policies.risks import condition_warnings, stored_risks
 from millstream_server.policies.serving.previews import PolicyPreviews
+from millstream_server.policies.topics import is_compacted, names_topic_of, removes_lines
 from millstream_server.policies.unconfirmed import (
     edited_record,
     is_unconfirmed,

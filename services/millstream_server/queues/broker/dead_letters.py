@@ -23,10 +23,10 @@ from millstream_protocol.v1 import queue_log_service_pb2 as pb
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.produce.publish_handler import PublishHandler
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.cluster.topic_policies import may_drop
 from millstream_server.queues.broker.reads import QueueReads
 from millstream_server.queues.broker.withheld_letters import withheld
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.log_topics import selects
 from millstream_server.runtime.transport.client_tasks import results_of
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, erased_in
 
@@ -140,7 +140,7 @@ class DeadLetterWriter:
         if copy.ByteSize() > RECORD_BYTES_MAX - _BATCH_OVERHEAD_BYTES:
             # No setting would make space for the new headers, and the record matters more.
             del copy.headers[original_count:]
-            if may_drop(self._routing.image, target, self._context.config.log_topics):
+            if self._may_be_dropped_in(target):
                 raise ServiceError(
                     Reason.RECORD_TOO_LARGE,
                     f"the record at offset {record.offset} has no space for the headers of a dead "
@@ -156,6 +156,14 @@ class DeadLetterWriter:
                 f"max.message.bytes of the topic {target!r}",
             )
         return copy
+
+    def _may_be_dropped_in(self, topic_name: str) -> bool:
+        """True if a drop or a sample names a topic."""
+        return any(
+            not record.policy.HasField("mask")
+            and selects(tuple(record.policy.topics), topic_name, self._context.config.log_topics)
+            for record in self._routing.image.catalog.policies.values()
+        )
 
     async def _publish(
         self,

@@ -15,8 +15,8 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.produce.publish_handler import PublishHandler
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.cluster.topic_policies import is_compacted, policies_of
 from millstream_server.logs.parsers.topic_parsers import parsers_for
+from millstream_server.policies.topics import is_compacted, policies_of
 from millstream_server.records import copies, progress
 from millstream_server.records.broker.decoding import add_decoded_record
 from millstream_server.records.broker.readers import collect_readers, visible_readers

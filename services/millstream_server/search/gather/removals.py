@@ -17,7 +17,6 @@ from millstream_metadata.catalog import ENDED_POLICIES_MAX, Catalog
 from millstream_metadata.default_retention import LOG_RETENTION_MS, NO_LIMIT, as_topic_configs
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.topics.topic_config import settings
-from millstream_server.cluster.topic_policies import is_compacted, removes_lines
 from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.own_values.levels import LEVEL
@@ -69,7 +68,7 @@ class Removals:
         topics = [
             topic
             for topic in self._scope.topics(image)
-            if not (topic.internal or is_compacted(topic))
+            if not (topic.internal or settings(topic.configs, {}).cleanup_compact)
         ]
         names = [topic.name for topic in topics]
         if self._image is None or catalog is not self._image.catalog or names != self._topic_names:
@@ -122,7 +121,7 @@ class Removals:
 def _periods(catalog: Catalog) -> Iterator[_Period]:
     """Yield the current definitions by name, and then the former ones, the latest first."""
     for _, record in sorted(catalog.policies.items()):
-        if removes_lines(record.policy):
+        if not record.policy.HasField("mask"):
             yield _Period(record.policy, record.updated_ms, None)
     for ended in reversed(catalog.ended_policies):
         yield _Period(ended.policy, ended.start_ms, ended.end_ms)

@@ -1,7 +1,7 @@
 """Checks every replica of a restore, not only those that lead (invariant 53, restores)."""
 
 from millstream_metadata.image import OFFSETS_TOPIC, Image
-from millstream_server.cluster.topic_policies import is_compacted
+from millstream_server.policies.topics import is_compacted
 from millstream_server.storage.model.log_key import LogKey
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World

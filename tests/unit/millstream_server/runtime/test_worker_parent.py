@@ -35,7 +35,7 @@ MODULES = {
     "complete": PROBE
     + "import millstream_server.search.worker, millstream_server.sealing.worker.process\n"
     + "import millstream_server.policies.rewriting.worker\n"
-    + "import millstream_server.parsers.trial.worker",
+    + "import millstream_server.parser_service.trial.worker",
 }
 IDS = "os.getpid(), os.getppid()"
 BROKER = """

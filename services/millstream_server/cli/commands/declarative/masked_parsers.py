@@ -47,7 +47,7 @@ def _preview_warnings(admin: "Admin", mask: "Policy", deadline_s: float) -> Iter
 
 
 def _about_masks(trial: "ParserTrial") -> list[str]:
-    from millstream_server.parsers.trial.task import BROKEN_BY_MASK
+    from millstream_server.parser_service.trial.task import BROKEN_BY_MASK
 
     return [warning for warning in trial.warnings if warning.startswith(BROKEN_BY_MASK)]
 

@@ -72,7 +72,7 @@ def print_trial(output: Output, trial: "ParserTrial") -> None:
 
 def failure_of(trial: "ParserTrial", condition: str) -> str:
     """Return the reason why a trial has no matching line."""
-    from millstream_server.parsers.trial.task import SEARCH_STOPPED
+    from millstream_server.parser_service.trial.task import SEARCH_STOPPED
 
     if not trial.tested_lines:
         if any(warning.startswith(SEARCH_STOPPED) for warning in trial.warnings):

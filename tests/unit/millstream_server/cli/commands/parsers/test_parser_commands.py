@@ -41,7 +41,7 @@ def address():
 @pytest.fixture(autouse=True)
 def admin(address, monkeypatch):
     # The search worker has a low priority, so a busy machine can delay it for long.
-    monkeypatch.setattr("millstream_server.parsers.trials._SEARCH_S", 90)
+    monkeypatch.setattr("millstream_server.parser_service.trials._SEARCH_S", 90)
     with Admin(bootstrap_servers=address) as admin:
         yield admin
         for info in admin.list_parsers():

@@ -27,14 +27,6 @@ def removes_lines(policy: Policy) -> bool:
     return not policy.HasField("mask")
 
 
-def may_drop(image: Image, name: str, log_topics: LogTopics) -> bool:
-    """True if a drop or a sample names a topic."""
-    return any(
-        removes_lines(record.policy) and selects(tuple(record.policy.topics), name, log_topics)
-        for record in image.catalog.policies.values()
-    )
-
-
 def is_compacted(topic: TopicState) -> bool:
     """True for a topic that holds state. A masked key would merge the values of different keys, and
     a dropped record would leave an old value in force."""

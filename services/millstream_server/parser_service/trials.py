@@ -23,7 +23,7 @@ from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.parsers.definitions.rule import ParserRule
 from millstream_server.logs.parsers.topic_parsers import decode_rule, may_hide_lines, rules_for
-from millstream_server.parsers.trial.task import (
+from millstream_server.parser_service.trial.task import (
     LINES_MAX,
     SEARCH_STOPPED,
     TrialLine,
@@ -36,7 +36,7 @@ from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.service import Searches
 
-_WORKER_MODULE = "millstream_server.parsers.trial.worker"
+_WORKER_MODULE = "millstream_server.parser_service.trial.worker"
 _WORKERS = 2
 _NICENESS = 10
 _IDLE_S = 60

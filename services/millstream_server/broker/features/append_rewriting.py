@@ -1,4 +1,4 @@
-"""The interface of policies."""
+"""The hook through which a leader has its appends rewritten. ``policies`` implements it."""
 
 from collections.abc import Callable, Container
 from typing import Protocol
@@ -9,7 +9,7 @@ from millstream_server.broker.state.appends import Append
 from millstream_server.cluster.health_rules import Finding
 
 
-class PolicyFeature(Protocol):
+class AppendRewriting(Protocol):
     """Masks, drops and samples the records of appends."""
 
     #: The topics that have policies. This is an attribute, so that other topics pay for no call.

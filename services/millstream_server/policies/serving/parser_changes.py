@@ -1,7 +1,8 @@
 """Guards the policies against changes of parsers, which decide what a policy matches."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Protocol
 
 from millstream.v1.parser_service_pb2 import PolicyEffect
 from millstream_metadata.image import Image
@@ -9,9 +10,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ParserRecord, PolicyRecord
 from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
-from millstream_server.cluster.topic_policies import policies_of
 from millstream_server.cluster.topic_scope import ENTRIES_MAX
-from millstream_server.parsers.trials import Trials
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.serving.parser_effects import (
     ParserChange,
@@ -19,6 +18,7 @@ from millstream_server.policies.serving.parser_effects import (
     dependent_policies,
 )
 from millstream_server.policies.serving.previews import PolicyPreviews
+from millstream_server.policies.topics import policies_of
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import selects
@@ -29,12 +29,31 @@ _TRIED_BYTES_MAX = 8 * 1024 * 1024
 _CONDITIONS_MAX = 4
 
 
+class StoredLine(Protocol):
+    """A record that a search has found."""
+
+    @property
+    def topic(self) -> str: ...
+    @property
+    def key(self) -> bytes | None: ...
+    @property
+    def value(self) -> bytes: ...
+    @property
+    def headers(self) -> tuple[tuple[str, bytes | None], ...]: ...
+
+
+#: Returns the newest lines of some topics that match a query, as far as the caller may read them.
+type NewestLines = Callable[[Sequence[str], str, Caller], Awaitable[Sequence[StoredLine]]]
+
+
 class PolicyChecks:
     """The methods raise ServiceError."""
 
-    def __init__(self, store: CatalogStore, trials: Trials, previews: PolicyPreviews) -> None:
+    def __init__(
+        self, store: CatalogStore, newest_lines: NewestLines, previews: PolicyPreviews
+    ) -> None:
         self._store = store
-        self._trials = trials
+        self._newest_lines = newest_lines
         self._previews = previews
 
     def authorize(self, image: Image, change: ParserChange, caller: Caller, action: str) -> None:
@@ -97,7 +116,7 @@ class PolicyChecks:
         if not names:
             return lines_by_topic
         size_bytes = 0
-        for line in await self._trials.newest_lines(names[:ENTRIES_MAX], _query(parsers), reader):
+        for line in await self._newest_lines(names[:ENTRIES_MAX], _query(parsers), reader):
             size_bytes += len(line.key or b"") + len(line.value)
             size_bytes += sum(len(name) + len(value or b"") for name, value in line.headers)
             if size_bytes > _TRIED_BYTES_MAX:

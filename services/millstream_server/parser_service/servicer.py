@@ -13,9 +13,9 @@ from millstream_server.catalog.store import CatalogStore, CatalogTransaction
 from millstream_server.catalog.topic_items import TopicItems
 from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.logs.parsers.topic_parsers import decode_rule, records_for
-from millstream_server.parsers.policy_checks import PolicyChecks
-from millstream_server.parsers.trials import Trials
-from millstream_server.parsers.validation import record_of
+from millstream_server.parser_service.trials import Trials
+from millstream_server.parser_service.validation import record_of
+from millstream_server.policies.serving.parser_changes import PolicyChecks
 from millstream_server.policies.serving.parser_effects import ParserChange
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
@@ -53,7 +53,7 @@ class ParserServicer:
     def __init__(self, store: CatalogStore, trials: Trials, previews: PolicyPreviews) -> None:
         self._store = store
         self._trials = trials
-        self._policies = PolicyChecks(store, trials, previews)
+        self._policies = PolicyChecks(store, trials.newest_lines, previews)
 
     async def apply(
         self, request: pb.ApplyParsersRequest, caller: Caller

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from millstream_server.parsers.trial.report import report_of
-from millstream_server.parsers.trial.task import TrialTask
+from millstream_server.parser_service.trial.report import report_of
+from millstream_server.parser_service.trial.task import TrialTask
 from millstream_server.runtime.system.worker_process import serve
 
 

@@ -28,7 +28,7 @@ from millstream_server.logs.parsers.definitions.times import (
     whole_time,
 )
 from millstream_server.logs.parsers.matching import single_rule
-from millstream_server.parsers.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
+from millstream_server.parser_service.trial.task import BROKEN_BY_MASK, LINES_MAX, TrialTask
 from millstream_server.runtime.text.code_spans import as_code
 
 _MATCHED_SAMPLES = 5

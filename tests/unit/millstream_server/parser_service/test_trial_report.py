@@ -4,8 +4,8 @@ import json
 
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.parsers.definitions.definition import rule_of
-from millstream_server.parsers.trial.report import report_of
-from millstream_server.parsers.trial.task import TrialLine, TrialTask
+from millstream_server.parser_service.trial.report import report_of
+from millstream_server.parser_service.trial.task import TrialLine, TrialTask
 
 NOON_MS = 1_738_324_800_000  # on 2025-01-31
 

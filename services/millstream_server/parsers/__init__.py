@@ -1,1 +1,0 @@
-"""Stores, lists and tests the parsers that users define."""
