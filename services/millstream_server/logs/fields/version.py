@@ -1,10 +1,9 @@
 """The version of the parser's logic.
 
 Increase it whenever the same table of formats gives any line other fields, or another level or
-time. Brokers then refresh their local files, and a search warns about leaders with an older
-version. Searches use the columns and summaries of an earlier version only if ``corrections`` has
-every step from that version. A change of the table or of the level names needs no new version,
-because each sealed segment records its table.
+time. Brokers then refresh their local files. Searches ignore the columns and summaries of any other
+version, so archived files become slower. A change of the table or of the level names needs no new
+version, because each sealed segment records its table.
 
 "Changing the precedence of fields" in ``docs/design/extending.md`` lists the steps.
 """

@@ -6,5 +6,4 @@ The text index and the ``starts`` of the texts clear most row groups, and the ot
 ``doubtful_groups``. Only their lines are read, to find the ``outdated_rows``. The parsers that
 users define are recorded too, and ``parser_changes`` treats their differences in the same way.
 The ``service_names`` let a search for one service ignore the changed parser of another.
-In a file of an earlier parser version, ``corrected_cells`` decides separately for each field.
 """

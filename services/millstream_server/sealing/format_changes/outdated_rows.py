@@ -29,10 +29,19 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.layers.relaxed_patterns import relaxed
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.corrections.correction import HIDDEN_WORD, NO_BREAK_SPACE
+from millstream_server.logs.fields.parsing.keys import BYTES_KEY
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
 from millstream_server.sealing.format_changes.changes import TableChange, Word
 from millstream_server.sealing.format_changes.examined_texts import examined_texts
+
+# What may hide a word: an escape of one of its characters, a colour code, the Kelvin sign, whose
+# lower case is k, and journald's array of bytes.
+_HIDDEN_WORD = (
+    r"\\u00(?:1[bB]|2[^67]|3[^cdeCDE]|[4-7])|\x1b|#033|\xe2\x84\xaa|\\u212[aA]"
+    rf'|{BYTES_KEY}\\*"[^"]*\['
+)
+# A format may read a no-break space as a space.
+_NO_BREAK_SPACE = r"\xc2\xa0|\xe2\x80\xaf|\\u(?:00[aA]0|202[fF])"
 
 
 def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Booleans:
@@ -52,7 +61,7 @@ def outdated_rows(changes: Sequence[TableChange], lines: RawLines) -> Booleans:
             is_candidate |= has_words
             text_changes.append(change)
     if text_changes:  # The patterns are not tried with plain spaces.
-        is_outdated |= is_candidate & matching(lines.values, NO_BREAK_SPACE)
+        is_outdated |= is_candidate & matching(lines.values, _NO_BREAK_SPACE)
     rows = np.flatnonzero(is_candidate & ~is_outdated)
     if len(rows):
         candidates = lines if len(rows) == len(lines) else lines.take(rows)
@@ -131,7 +140,7 @@ class _SearchedItems:
     def may_have(self, word: Word) -> Booleans:
         """Return the items that spell or may hide a word."""
         if self._may_hide is None:
-            self._may_hide = matching(string_array(self._strings), HIDDEN_WORD)
+            self._may_hide = matching(string_array(self._strings), _HIDDEN_WORD)
             self._lowered = bytes(self._strings.data).lower()
         if not byte_kernels.contains(self._lowered, word.text.encode()):
             return self._may_hide

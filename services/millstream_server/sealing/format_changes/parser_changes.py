@@ -26,7 +26,6 @@ from millstream_server.logs.fields.bulk.layers.chains import LayerChains
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.bulk.spelling.texts import SpelledTexts
-from millstream_server.logs.fields.corrections.steps import has_corrections
 from millstream_server.logs.fields.parsing.keys import SERVICE
 from millstream_server.logs.fields.spelling.requirements import Requirements
 from millstream_server.logs.parsers.definitions.rule import FieldTest, ParserRule
@@ -86,8 +85,7 @@ def file_changes(record: ParserRecord, parsers: ParserSet) -> FileChanges | None
         or _has_changed_name(rule, table)
         or (rule.has_status_level and has_other_statuses)
     ]
-    is_current = not (table or rules or has_corrections(record.version))
-    return None if is_current else FileChanges(table, rules, recorded)
+    return FileChanges(table, rules, recorded) if table or rules else None
 
 
 def _status_levels(table: TableDefinition) -> Sequence[tuple[str, str]]:

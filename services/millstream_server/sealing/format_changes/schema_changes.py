@@ -28,7 +28,7 @@ from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexErr
 from millstream_server.sealing.parquet.derived import (
     START_SUMMARIES,
     VALUE_SUMMARIES,
-    has_known_parser,
+    has_later_parser,
     read_summaries,
 )
 from millstream_server.sealing.parquet.reader import SealedFile
@@ -101,8 +101,9 @@ def is_stale(note: SchemaNote, schemas: Schemas) -> bool:
 
 def may_name_schemas(file: SealedFile, index: SearchIndex | None) -> Booleans:
     """Return the row groups for which an index does not rule out that a value or a header names a
-    schema. Raises NotCachedError if the index is archived."""
-    if index is not None and has_known_parser(file):
+    schema. The index of an earlier parser version can do so too. Raises NotCachedError if the
+    index is archived."""
+    if index is not None and not has_later_parser(file):
         with suppress(UnusableIndexError):  # Then it rules out nothing.
             return _not_ruled_out(file, index)
     return np.ones(len(file.groups), bool)

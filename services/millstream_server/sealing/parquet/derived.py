@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from msgspec import json, msgpack
 
-from millstream_server.logs.fields.corrections.steps import has_corrections
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.columns.cell_blocks import BLOCK_LAYOUT_VERSION
@@ -37,11 +36,9 @@ class Summaries(NamedTuple):
 
     values: bytes
     counts: bytes
-    #: Empty in an index that predates Loki's API. Such an index needs no refresh.
+    # These three may be empty in a file of parser version 1.
     streams: bytes
-    #: Empty if an earlier release has sealed the row group, which needs no refresh either.
     starts: bytes
-    #: Empty in the same case.
     labels: bytes
     #: The cell blocks by field. A missing one needs no refresh.
     cells: Mapping[str, bytes] = {}
@@ -67,13 +64,17 @@ def footer_metadata(columns: Sequence[FieldColumn]) -> dict[bytes, bytes]:
 def field_columns(sealed: SealedFile) -> list[FieldColumn] | None:
     """Return a file's field columns, or None if another version of the parser derived them and the
     nanoseconds. The table of formats may differ even so."""
-    return stored_columns(sealed) if sealed.manifest.parser.version == PARSER_VERSION else None
+    return stored_columns(sealed) if has_current_parser(sealed) else None
 
 
-def has_known_parser(sealed: SealedFile) -> bool:
+def has_current_parser(sealed: SealedFile) -> bool:
     """True if searches can use a file's columns, nanoseconds and summaries."""
-    version = sealed.manifest.parser.version
-    return version == PARSER_VERSION or has_corrections(version)
+    return sealed.manifest.parser.version == PARSER_VERSION
+
+
+def has_later_parser(sealed: SealedFile) -> bool:
+    """True if a file is from before a rollback, and has a parser version that is unknown here."""
+    return sealed.manifest.parser.version > PARSER_VERSION
 
 
 def stored_columns(sealed: SealedFile) -> list[FieldColumn]:
@@ -121,11 +122,11 @@ def fields_with_outdated_blocks(index: SearchIndex) -> list[str]:
 
 
 def read_summaries(
-    index: SearchIndex, kind: str, parser_version: int = PARSER_VERSION
+    index: SearchIndex, kind: str, parser_version: int | None = None
 ) -> list[bytes] | None:
-    """Return one kind of summary for each row group, or None if they have another version. Raises
-    UnusableIndexError."""
-    section = index.section(kind, _summary_version(parser_version))
+    """Return one kind of summary for each row group, or None if they have another version than
+    ``parser_version``, by default the current one. Raises UnusableIndexError."""
+    section = index.section(kind, _summary_version(parser_version or PARSER_VERSION))
     if section is None:
         return None
     found: list[bytes] | bytes = msgpack.decode(section)

@@ -48,14 +48,8 @@ class ReusableGroups:
         if self._columns is None:
             return ReusableParts(bitmap=bitmap)
         summaries = self._index.summaries[group] if self._index.summaries else None
-        if summaries and not summaries.streams:
-            summaries = None
-        if self._doubtful and group in self._doubtful.numbers:
-            if self._doubtful.outdated_in(self._sealed, group).any():
-                return ReusableParts(bitmap=bitmap)
-            # Without start summaries, every later change would make it doubtful again.
-            if summaries and not summaries.starts:
-                summaries = None
+        if self._doubtful and self._doubtful.outdated_in(self._sealed, group).any():
+            return ReusableParts(bitmap=bitmap)
         return ReusableParts(self._columns, bitmap, summaries)
 
     @cached_property

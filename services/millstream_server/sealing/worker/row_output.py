@@ -16,7 +16,7 @@ from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.names import TooManyNamesError
-from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
+from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
@@ -200,9 +200,6 @@ def _derive(
         if reusable.summaries is not None and reusable.columns == columns:
             return derived, reusable.summaries
         table = from_arrow(columns, pa.table(derived))
-        if reusable.summaries is None:  # A release without Loki's API may have sealed pushed lines.
-            nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
-            derived[schema.NANOS] = number_array(nanos, pa.int32())
     values = summarize_values(with_parser_marks(table, lines(), rows[schema.KEY]))
     sizes = np.diff(strings_of(rows[schema.VALUE]).bounds)
     counts = summarize_counts(table, sort_ms, sizes)

@@ -8,7 +8,7 @@ import numpy as np
 from millstream.record import BatchHeader
 from millstream_server.logs.columns.buffers import numbers_of
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.sealing.parquet.derived import has_known_parser, read_index
+from millstream_server.sealing.parquet.derived import has_later_parser, read_index
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.to_batches import missing_rows
@@ -28,7 +28,8 @@ def verify(job: VerifyJob, files: Files) -> Verified:
             sealed.verify_start()
             index, read_bytes = read_index(files, job.paths.index, sealed, verify_all=True)
             read_bytes += _verify_outline(files, job.paths.outline, sealed)
-            needs_refresh = None in index or not has_known_parser(sealed)
+            # A file of an earlier parser version may be uploaded. Its log refreshes it in any case.
+            needs_refresh = None in index or has_later_parser(sealed)
         for group in range(job.first_group, len(sealed.groups)):
             if (
                 job.bytes_max is not None

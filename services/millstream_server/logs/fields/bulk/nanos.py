@@ -48,7 +48,7 @@ _FRACTION = 2
 
 def line_nanos(lines: ParsedLines, timestamps_ms: Integers) -> NDArray[np.int32]:
     """Return ``record_nanos`` for each record. Each step leaves fewer rows to the next."""
-    nanos = with_pushed_nanos(np.full(len(lines), _UNKNOWN), lines.raw.headers)
+    nanos = _pushed_nanos(lines.raw.headers)
     if lines.raw.is_event is not None:  # An event's times are only data.
         nanos[lines.raw.is_event & (nanos == _UNKNOWN)] = 0
     is_open = nanos == _UNKNOWN
@@ -67,11 +67,11 @@ def line_nanos(lines: ParsedLines, timestamps_ms: Integers) -> NDArray[np.int32]
     return nanos
 
 
-def with_pushed_nanos(nanos: Integers, headers: HeaderSets) -> NDArray[np.int32]:
-    """Return ``record_nanos`` for each record, given ``nanos_of``."""
+def _pushed_nanos(headers: HeaderSets) -> NDArray[np.int32]:
+    """Return the nanoseconds of the lines that Loki's API received. The others are unknown."""
     sets = PushedSets.of(headers.distinct)
     pushed = sets.nanos[headers.codes] + headers.nanos
-    return np.where(sets.is_pushed[headers.codes], pushed, nanos).astype(np.int32)
+    return np.where(sets.is_pushed[headers.codes], pushed, _UNKNOWN).astype(np.int32)
 
 
 def _json_nanos(lines: ParsedLines, timestamps_ms: Integers) -> Integers:

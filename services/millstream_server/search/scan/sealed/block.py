@@ -235,7 +235,7 @@ class SealedBlock(RecordBlock):
 
     def stored_nanos(self) -> Integers | None:
         columns = self._columns
-        if columns.nanos is None and self._segment.has_known_parser:
+        if columns.nanos is None and self._segment.has_current_parser:
             stored = numbers_of(self._array(schema.NANOS))
             columns.nanos = self._segment.record_nanos(self.numbers, stored)
             columns.column_bytes += columns.nanos.nbytes

@@ -3,9 +3,9 @@
 The search index and the field columns only save work. If they cannot be used, they rule out
 nothing, and the segment needs a refresh.
 
-The file may have been written with another table of formats, other parsers or an earlier version of
-the parser. Its outdated cells then appear to be irregular, and the row groups that may have such
-cells have no summaries of their fields.
+The file may have been written with another table of formats or other parsers. Its outdated cells
+then appear to be irregular, and the row groups that may have such cells have no summaries of their
+fields. The columns and summaries of another version of the parser are ignored.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -30,7 +30,7 @@ from millstream_server.logs.derived_fields.derived_cells import (
     with_derived,
 )
 from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
-from millstream_server.logs.fields.bulk.nanos import line_nanos, with_pushed_nanos
+from millstream_server.logs.fields.bulk.nanos import line_nanos
 from millstream_server.logs.fields.bulk.origins import (
     RowOrigins,
     label_fields,
@@ -38,10 +38,8 @@ from millstream_server.logs.fields.bulk.origins import (
     with_labels,
 )
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
-from millstream_server.logs.fields.corrections.steps import has_corrections
 from millstream_server.logs.fields.loki.streams import JSON_PREFIX
 from millstream_server.logs.fields.parsing.keys import SERVICE
-from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 from millstream_server.runtime.system.cache_budget import LruCache
 from millstream_server.schemas.decoding.registry import NO_SCHEMAS, Schemas
@@ -50,7 +48,6 @@ from millstream_server.sealing.columns.cell_blocks import decode_cells
 from millstream_server.sealing.columns.derived_blocks import STORED_FIELDS
 from millstream_server.sealing.columns.json_labels import RowLabels
 from millstream_server.sealing.columns.schema import FieldColumn
-from millstream_server.sealing.columns.streams.counts import DERIVED_FIELDS
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.columns.tallies.layout import TALLY_BLOCK, may_be_rare
@@ -63,7 +60,6 @@ from millstream_server.sealing.columns.tallies.reader import (
 from millstream_server.sealing.format_changes.doubtful_groups import (
     EXAMINED_COLUMNS,
     ClearedValues,
-    DoubtfulColumns,
     DoubtfulGroups,
 )
 from millstream_server.sealing.format_changes.parser_changes import file_changes, groups_by_parsers
@@ -76,7 +72,7 @@ from millstream_server.sealing.parquet.derived import (
     VALUE_SUMMARIES,
     fields_with_blocks,
     fields_with_outdated_blocks,
-    has_known_parser,
+    has_current_parser,
     read_summaries,
     stored_columns,
 )
@@ -144,9 +140,8 @@ class SearchedSegment:
         self.groups_in = file.groups_in
         parser = file.manifest.parser
         #: False if the columns, the nanoseconds and the summaries cannot be used.
-        self.has_known_parser = has_known_parser(file)
-        self._changes = file_changes(parser, parsers) if self.has_known_parser else None
-        self._is_corrected = has_corrections(parser.version)
+        self.has_current_parser = has_current_parser(file)
+        self._changes = file_changes(parser, parsers) if self.has_current_parser else None
         self.read_ahead = ReadAhead()
         #: Why the search index could not be read, although it exists.
         self.index_error = ""
@@ -157,7 +152,7 @@ class SearchedSegment:
             except UnusableIndexError as error:
                 self.index_error = str(error)
         self._is_outdated = (
-            self._index is None or self._index.is_outdated or parser.version != PARSER_VERSION
+            self._index is None or self._index.is_outdated or not self.has_current_parser
         )
         self.schemas = GroupSchemas(file, self._index, cache.summaries, schemas, task)
 
@@ -243,8 +238,8 @@ class SearchedSegment:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         table = self._stored_table(groups, columns, as_numbers)
         if self._changes:
-            outdated = self._outdated_rows(groups, columns, unaffected)
-            for column, is_outdated in zip(columns, outdated, strict=True):
+            is_outdated = self._outdated_rows(groups, unaffected)
+            for column in columns:
                 table = _with_irregular(table, column.field, is_outdated)
         return table
 
@@ -262,7 +257,7 @@ class SearchedSegment:
         if not block:
             return []
         if self._changes:
-            [is_outdated] = self._outdated_rows(groups, [None], unaffected)
+            is_outdated = self._outdated_rows(groups, unaffected)
             rows = rows[~is_outdated[rows]]
 
         def read_columns() -> tuple[Cells, Integers]:
@@ -305,7 +300,7 @@ class SearchedSegment:
         groups = list(filter(self._has_events, groups)) if required else []
         lacking: set[int] = set()
         for column in self.columns_for(required if groups else ()):
-            cleared = sorted(set(groups) - lacking - self._doubtful_for([column.field]))
+            cleared = sorted(set(groups) - lacking - self._doubtful_groups())
             if column.kind == "integer" and cleared:
                 lacking.update(self._lacking(cleared, column, required[column.field]))
         return lacking
@@ -332,8 +327,7 @@ class SearchedSegment:
             return groups
         if any(term.conditions()) and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
             unaffected = self.unaffected(wanted)
-            names = {each.field.name for each in term.conditions()}
-            cleared = ClearedValues(values, list(self._doubtful_for(names, unaffected)))
+            cleared = ClearedValues(values, list(self._doubtful_groups(unaffected)))
             summaries = LabelledGroups(cleared, partial(self.stream_summaries, unaffected))
             is_possible = term.decide(summaries).possible.tolist()
             groups = [group for group in groups if is_possible[group]]
@@ -349,11 +343,11 @@ class SearchedSegment:
     def unaffected(self, wanted: ScanFilter) -> frozenset[int]:
         """Return the doubtful row groups whose outdated rows cannot match a filter. Their columns
         and summaries are valid for a search with this filter, and for no other."""
-        if not (self._changes and self._changes.rules) or self._is_corrected:
+        if not (self._changes and self._changes.rules):
             return frozenset()
         required = requirements_of(wanted)
         values = self._summary(VALUE_SUMMARIES, ValueSummaries) if required else None
-        return frozenset(self._doubtful.groups.unaffected(required, values) if values else ())
+        return frozenset(self._doubtful.unaffected(required, values) if values else ())
 
     def places(self, lookup: TextLookup, groups: Sequence[int]) -> list[list[int]]:
         """Like ``TextLookup.places``. The lists are empty if the index cannot be used."""
@@ -377,9 +371,9 @@ class SearchedSegment:
         if counts is None:
             return None
         counts = copy(counts)
-        for field in counts.table.columns:
-            if doubtful := self._doubtful_for([field], unaffected):
-                is_doubtful = np.isin(counts.row_groups, list(doubtful))
+        if doubtful := self._doubtful_groups(unaffected):
+            is_doubtful = np.isin(counts.row_groups, list(doubtful))
+            for field in counts.table.columns:
                 counts.table = _with_irregular(counts.table, field, is_doubtful)
         labels = label_fields(names)
         if not labels:
@@ -396,13 +390,11 @@ class SearchedSegment:
 
     def stream_summaries(self, unaffected: Collection[int] = ()) -> StreamSummaries | None:
         """Return the stored streams of the row groups, if they are usable."""
-        streams = self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
+        streams = self._summary(STREAM_SUMMARIES, StreamSummaries)
         if streams and self._changes:
             # The origins follow from the headers, which no user's parser reads differently.
-            streams = streams.without(self._doubtful.groups.with_table_changes)
-            return streams.without_derived(
-                self._doubtful_for(line_fields(DERIVED_FIELDS), unaffected)
-            )
+            streams = streams.without(self._doubtful.with_table_changes)
+            return streams.without_derived(self._doubtful_groups(unaffected))
         return streams
 
     def origins(self, groups: Sequence[int]) -> RowOrigins:
@@ -414,13 +406,11 @@ class SearchedSegment:
         return RowOrigins.of(self.headers(groups))
 
     def record_nanos(self, groups: Sequence[int], nanos: Numbers) -> Numbers:
-        """Return ``record_nanos`` for each row, given the stored column. The file must have a
-        known parser."""
-        if not self._knows_pushes:
-            nanos = with_pushed_nanos(nanos, self.headers(groups))
-        if self._changes is None or not (self._changes.table or self._is_corrected):
+        """Return ``record_nanos`` for each row, given the stored column. The file must have the
+        current parser."""
+        if self._changes is None or not self._changes.table:
             return nanos  # Users' parsers do not affect them.
-        outdated = np.flatnonzero(self._outdated_rows(groups, [None])[0])
+        outdated = np.flatnonzero(self._outdated_rows(groups))
         if not len(outdated):
             return nanos
         values = self.read(groups, [schema.LINE])[schema.LINE]
@@ -477,7 +467,7 @@ class SearchedSegment:
             self._note_unusable(error)
             return {}
         if self._changes and table.columns:
-            [is_outdated] = self._outdated_rows(groups, [None], unaffected)
+            is_outdated = self._outdated_rows(groups, unaffected)
             for name in table.columns:
                 table = _with_irregular(table, name, is_outdated)
         return table.columns
@@ -525,57 +515,45 @@ class SearchedSegment:
 
     def _by_parsers(self, wanted: ScanFilter, groups: list[int]) -> dict[ParserSet, list[int]]:
         """Divide row groups by the parsers whose literals the text index must accept in them."""
-        has_other_table = self._is_corrected or (self._changes and self._changes.table)
+        has_other_table = self._changes and self._changes.table
         rules = [] if has_other_table else widening_rules(wanted)
         if rules and groups and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
             return groups_by_parsers(groups, rules, values, requirements_of(wanted))
         return {wanted.parsers: groups}
 
-    def _doubtful_for(self, names: Collection[str], unaffected: Collection[int] = ()) -> set[int]:
-        doubtful = self._doubtful.numbers(self.columns_for(names)) if self._changes else ()
+    def _doubtful_groups(self, unaffected: Collection[int] = ()) -> set[int]:
+        doubtful = self._doubtful.numbers if self._changes else ()
         return set(doubtful).difference(unaffected)
 
     @cached_property
-    def _doubtful(self) -> DoubtfulColumns:
+    def _doubtful(self) -> DoubtfulGroups:
         """The worker keeps them with the summaries, so it examines each row group only once."""
 
-        def load() -> tuple[DoubtfulColumns, int]:
+        def load() -> tuple[DoubtfulGroups, int]:
             assert self._changes is not None
-            groups = DoubtfulGroups(self._changes, self._file, self._index)
-            doubtful = DoubtfulColumns(groups, self._file, self.parsers)
-            row_count = sum(self.groups[group].row_count for group in doubtful.numbers([None]))
+            doubtful = DoubtfulGroups(self._changes, self._file, self._index)
+            row_count = sum(self.groups[group].row_count for group in doubtful.numbers)
             return doubtful, row_count // 8 + _ENTRY_BYTES
 
-        doubtful: DoubtfulColumns = self._summaries.get((self._file.id, self.parsers), load)
+        doubtful: DoubtfulGroups = self._summaries.get((self._file.id, self.parsers), load)
         return doubtful
 
-    def _outdated_rows(
-        self,
-        groups: Sequence[int],
-        columns: Sequence[FieldColumn | None],
-        unaffected: Collection[int] = (),
-    ) -> list[Booleans]:
-        """Return the rows that may be wrong in each column. None stands for the nanoseconds."""
-        doubtful = self._doubtful.groups.numbers
+    def _outdated_rows(self, groups: Sequence[int], unaffected: Collection[int] = ()) -> Booleans:
+        """Return the rows whose stored cells and nanoseconds may be wrong."""
+        doubtful = self._doubtful.numbers
         if any(group in doubtful for group in groups):
             self._is_outdated |= len(doubtful) >= _REFRESHED_SHARE_MIN * len(self.groups)
         affected = [group for group in groups if group not in unaffected]
-        unexamined = self._doubtful.unexamined(affected, columns)
+        unexamined = self._doubtful.unexamined(affected)
         with self._reading(unexamined, EXAMINED_COLUMNS):
             self._file.require(unexamined, EXAMINED_COLUMNS)
             by_group = [
-                self._doubtful.outdated_in(self._file, group, columns)
+                self._doubtful.outdated_in(self._file, group)
                 if group in affected
-                else [np.zeros(self.groups[group].row_count, bool)] * len(columns)
+                else np.zeros(self.groups[group].row_count, bool)
                 for group in groups
             ]
-        return [np.concatenate(parts) for parts in zip(*by_group, strict=True)]
-
-    @property
-    def _knows_pushes(self) -> bool:
-        """False if a release without Loki's API may have sealed the file. Such a file can
-        still have pushed lines, which arrived during an upgrade."""
-        return self._index is not None and STREAM_SUMMARIES in self._index.section_versions
+        return np.concatenate(by_group)
 
     @contextmanager
     def _reading(self, groups: Sequence[int], names: Collection[str]) -> Iterator[None]:
@@ -591,14 +569,13 @@ class SearchedSegment:
     @cached_property
     def _columns(self) -> list[FieldColumn]:
         try:
-            return stored_columns(self._file) if self.has_known_parser else []
+            return stored_columns(self._file) if self.has_current_parser else []
         except CorruptFileError as error:
             raise UnreadableError(str(error)) from error
 
     def _summary[T](self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
         def load() -> tuple[T, int]:
-            version = self._file.manifest.parser.version
-            sections = None if self._index is None else read_summaries(self._index, kind, version)
+            sections = None if self._index is None else read_summaries(self._index, kind)
             if sections is None:
                 raise _NoSummariesError
             decoded = decode(sections)
@@ -606,7 +583,7 @@ class SearchedSegment:
                 return decoded, decoded.size_bytes
             return decoded, _SUMMARY_GROWTH * sum(map(len, sections)) + _ENTRY_BYTES
 
-        if not self.has_known_parser:
+        if not self.has_current_parser:
             return None
         try:
             summaries: T = self._summaries.get((self._file.id, kind), load)

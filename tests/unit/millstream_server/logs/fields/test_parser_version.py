@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.logs.fields.corrections.steps import STEPS
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format_changes.recording import recorded_table
@@ -53,17 +52,3 @@ def test_the_results_for_one_table_change_only_with_the_version_of_the_parser():
         )
     digest = sha256(ascii(results).encode()).hexdigest()[:16]
     assert digest == DIGESTS.get(PARSER_VERSION), "increase PARSER_VERSION"
-
-
-@pytest.mark.parametrize("version", range(1, PARSER_VERSION))
-def test_each_earlier_parser_version_has_a_step_to_the_next(version):
-    assert version in STEPS, (
-        f"Searches would ignore the columns of all files up to parser version {version}. Describe "
-        f"the lines that version {version + 1} reads differently in logs/fields/corrections/"
-        f"from_version_{version}.py, and add it to STEPS in steps.py with the key {version}. See "
-        '"Changing the precedence of fields" in docs/design/extending.md.'
-    )
-
-
-def test_no_step_leads_beyond_the_current_parser_version():
-    assert max(STEPS) < PARSER_VERSION, "increase PARSER_VERSION, or the last step has no effect"

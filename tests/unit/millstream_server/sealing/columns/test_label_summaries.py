@@ -146,12 +146,14 @@ def test_lines_with_too_many_shapes_or_similar_keys_are_left_to_the_parser():
     assert known_labels(disk, source)["n"] == 512
 
 
+@pytest.mark.usefixtures("first_parser")
 def test_a_stored_file_keeps_its_labels():
     disk = Disk()
     known = known_labels(disk, golden(disk, "json-labels", 300))
     assert min(known[name] for name in ("n", "res_code", "level", "hostname")) > 150
 
 
+@pytest.mark.usefixtures("first_parser")
 def test_a_file_without_label_summaries_leaves_its_labels_to_the_parser():
     disk = Disk()
     segment = segment_of(disk, golden(disk, "format-2", 1200))

@@ -13,13 +13,11 @@ from millstream_server.logs.fields.loki.streams import PUSHED_FIELD, PushedStrea
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.parquet import derived
-from millstream_server.sealing.worker import row_output
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.sealed.block import SealedBlock
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from millstream_server.storage.model.erased_offsets import ErasedOffsets
-from millstream_server.storage.sealed.jobs import VerifyJob
 from tests.fakes.odd_lines import Records, extract, odd_lines
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk
 
@@ -110,20 +108,6 @@ def test_sealed_labels_equal_those_of_the_lines(seed):
     table = parsed.table(STANDARD_FIELDS)
     found, left = count_streams(table, parsed.origins, parsed.raw.sizes, np.ones(120, bool))
     assert totals(found, lines, np.flatnonzero(left)) == expected
-
-
-def test_a_file_that_an_older_broker_sealed_needs_no_rewrite_but_gains_from_one(monkeypatch):
-    disk, lines = Disk(group_bytes=8000), mixed_lines(Random(1), 0.5)
-    with monkeypatch.context() as patch:
-        patch.setattr(derived, "STREAM_SUMMARIES", "unknown")
-        patch.setattr(row_output, "with_pushed_nanos", lambda nanos, _: nanos)
-        source = seal(disk, lines)
-    old, new = opened(disk, source), opened(disk, disk.rewrite(source))
-    check_segment(old, lines)
-    check_segment(new, lines)
-    assert (old.stream_summaries(), old.needs_refresh) == (None, False)
-    assert not disk.run(VerifyJob(source.paths)).needs_refresh
-    assert new.stream_summaries()
 
 
 @pytest.mark.parametrize(("pod_count", "unknown"), [(600, []), (5000, [0])])

@@ -120,7 +120,7 @@ def test_columns_are_current_after_a_merge_of_files_with_different_parsers(seed)
                 assert cell in (cell_of(field.read(line)), IRREGULAR), (field.name, line.value)
 
 
-@pytest.mark.usefixtures("prompt_examinations")
+@pytest.mark.usefixtures("prompt_examinations", "first_parser")
 def test_a_stored_file_keeps_its_columns_while_its_recorded_parsers_apply():
     disk = Disk()
     source = SealedSource(

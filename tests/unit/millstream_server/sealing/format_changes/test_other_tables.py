@@ -3,7 +3,6 @@
 from functools import cache
 from random import Random
 
-import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
@@ -16,8 +15,7 @@ from tests.fakes.odd_lines import Records, odd_query
 from tests.fakes.other_tables import EDITS, edited_table, lines_for_edits, modules_with
 from tests.fakes.sealed_files import Batches, Disk, rows_in
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
-from tests.fakes.stored_segments import GOLDEN, TIME_MS, Work, check_segment, golden, opened
-from tests.suites import cases
+from tests.fakes.stored_segments import GOLDEN, TIME_MS, Work, check_segment, golden
 
 pytestmark = pytest.mark.slow
 
@@ -100,7 +98,7 @@ def test_columns_and_streams_are_current_before_and_after_a_merge_of_two_tables(
 @pytest.mark.full
 @pytest.mark.usefixtures("prompt_examinations")
 @pytest.mark.parametrize("name", ["other-table", "format-attributes"])
-def test_a_stored_file_with_a_recorded_table_gives_current_results(name):
+def test_a_stored_file_with_a_recorded_table_gives_current_results_after_a_refresh(name):
     values = pq.read_table(GOLDEN / name / "golden.parquet", columns=["value"])["value"]
     disk = Disk(group_bytes=20_000)
     source = golden(disk, name, len(values))
@@ -108,7 +106,7 @@ def test_a_stored_file_with_a_recorded_table_gives_current_results(name):
     headers = [[(each["name"].decode(), each["value"]) for each in row["headers"]] for row in rows]
     lines = Records([row["value"] for row in rows], headers)
     assert recorded_table(disk.open(source).manifest.parser.table).text_formats[0].name == "billing"
-    check_segment(disk, source, lines)
+    check_segment(disk, disk.rewrite(source), lines)
 
 
 def test_a_stored_table_keeps_the_attributes_that_release_0_4_lacks():
@@ -120,20 +118,6 @@ def test_a_stored_table_keeps_the_attributes_that_release_0_4_lacks():
     assert rows["rfc5424"].names_sender
     assert rows["rfc5424"].decoded.name == "facility"
     assert any(row.code_key and row.code_levels for row in table.keyed_formats)
-
-
-@pytest.mark.parametrize("name", cases(["format-1", "format-2"], default=["format-1"]))
-def test_files_that_record_no_table_keep_their_columns_after_a_change(name):
-    table = recorded_table(b"")
-    for edit in ("add a format", "alter a pattern", "add a level name"):
-        table = EDITS[edit](table)
-    [later] = modules_with(table, "search.scan.sealed.segment")
-    disk = Disk()
-    segment = opened(disk, golden(disk, name, 1200), later.SearchedSegment)
-    for _ in range(2 * doubtful_groups._USES_BEFORE_EXAMINATION):
-        cells = segment.fields(range(len(segment.groups)), ["status", "level"]).cells("status")
-    assert cells.at(np.arange(1200)) == ["200", "201", "202"] * 400
-    assert not segment.count_summaries().table.cells("level").irregular().any()
 
 
 def with_billed_lines(group_count, billed_groups, billed=BILLED):

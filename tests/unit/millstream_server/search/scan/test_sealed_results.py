@@ -202,8 +202,7 @@ async def test_an_unusable_index_hides_nothing_and_is_reported(damage, tmp_path)
 async def test_the_columns_of_another_parser_version_are_not_read(tmp_path, monkeypatch):
     random = Random(1)
     sealed = SealedLog(tmp_path, *random_log(random))
-    for module in (derived, segment):
-        monkeypatch.setattr(module, "PARSER_VERSION", module.PARSER_VERSION + 1)
+    monkeypatch.setattr(derived, "PARSER_VERSION", derived.PARSER_VERSION + 1)
     monkeypatch.delattr(segment, "from_arrow")
     monkeypatch.delattr(segment, "read_summaries")
     await compare(random, sealed, 15)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 TIME_MS = 1769860800123
 COLUMNS = {"n": "integer", "path": "text", "span_id": "text", "logger": "text"}
 GROUP_BYTES = 2000
-#: No correction affects these lines, which fill the first row group.
+#: Both versions read these lines alike. They fill the first row group.
 USUAL = [b'{"level":"info","service":"shop","status":200,"n":1,"message":"paid it"}'] * 30
 
 
