@@ -4,6 +4,10 @@ pyruhvro reads a whole array of payloads, and fastavro reads single ones: those 
 pyruhvro does not support, and those of an array that has a bad one. Both return only primitive
 values, to which the same functions then apply the logical types.
 
+pyruhvro is needed for speed. With it, an order of ``make bench NAME=typed`` takes 3.5 µs of CPU
+time to decode, and without it 25 µs, of which fastavro's reader alone needs 13 µs. ``read_table``
+then takes at least a third longer.
+
 pyruhvro 0.4 panics on bytes, does not validate strings, wraps large ints around, and ignores bytes
 after a value. So it receives bytes as strings and ints as longs, its result is validated, and each
 payload is followed by a random mark that it must find.
