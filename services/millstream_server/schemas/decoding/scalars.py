@@ -49,7 +49,8 @@ def decimal(unscaled: bytes, scale: int) -> Raw:
 
 
 def date_and_time(seconds: int, nanos: int) -> str | None:
-    """Return a time since 1970 without a zone, or None outside the years 1 to 9999."""
+    """Return a time since 1970 without a zone, or None outside the years 1 to 9999. Unlike
+    ``format_timestamp``, it has up to nine digits after the seconds."""
     if not _SECONDS_MIN <= seconds <= _SECONDS_MAX:
         return None
     return (_EPOCH + timedelta(0, seconds)).isoformat() + fraction(nanos)

@@ -3,8 +3,9 @@
 import json
 from collections.abc import Callable, Iterable
 from decimal import Decimal
-from difflib import get_close_matches
 from typing import Any, NoReturn
+
+from millstream.shared.wording import did_you_mean, shortened
 
 _SHOWN_CHARACTERS_MAX = 40
 
@@ -43,12 +44,12 @@ def shown(value: Any) -> str:
     if isinstance(value, dict | list):
         return "an object" if isinstance(value, dict) else "an array"
     text = str(value) if isinstance(value, Decimal) else json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= _SHOWN_CHARACTERS_MAX else f"{text[:_SHOWN_CHARACTERS_MAX]}…"
+    return shortened(text, _SHOWN_CHARACTERS_MAX)
 
 
 def unknown_field(path: str, name: str, known: Iterable[str]) -> EncodingError:
     """Return the error for a member that the schema lacks."""
-    advice = "".join(f"; did you mean {near}?" for near in get_close_matches(name, list(known), 1))
+    advice = did_you_mean(name, known)
     return EncodingError(f"the schema has no such field{advice}", member_path(path, name))
 
 

@@ -43,7 +43,8 @@ def dump(document: Any, *, sort_keys: bool = False) -> str:
 
 
 def shorten(text: str) -> str:
-    """Limit the length of a text for a message."""
+    """Limit the length of a text for a message. Unlike ``shortened``, it keeps the end, where a
+    path has its field and a library's error has its reason."""
     if len(text) <= _QUOTED_CHARACTERS_MAX:
         return text
     half = _QUOTED_CHARACTERS_MAX // 2

@@ -8,7 +8,7 @@ import msgspec
 
 from millstream.record.schema_ids import Framed
 from millstream.shared.avro.schemas import ITEM_ATTRIBUTES, Node, parse
-from millstream.shared.varints import encode_varint
+from millstream.shared.varints import encode_varint, from_zigzag
 from millstream_server.schemas.decoding.avro_values import Convert, converter
 from millstream_server.schemas.formats.model import SchemaSource
 from millstream_server.schemas.splicing.outline import (
@@ -16,7 +16,6 @@ from millstream_server.schemas.splicing.outline import (
     Outline,
     Region,
     read_varint,
-    signed,
 )
 
 _FLOATS = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
@@ -143,7 +142,7 @@ class _Reader:
 
     def _long(self) -> int:
         zigzag, self.position = read_varint(self._data, self.position, len(self._data))
-        return signed(zigzag)
+        return from_zigzag(zigzag)
 
     def _choice(self, options: Any) -> Any:
         index = self._long()

@@ -156,14 +156,9 @@ class Outline:
 
 def read_varint(data: bytes, start: int, limit: int) -> tuple[int, int]:
     """Return the unsigned number at a position, and its end. Raises MalformedError."""
-    if start < limit and data[start] < 0x80:
+    if start < limit and data[start] < 0x80:  # This saves a call for most fields.
         return data[start], start + 1
     try:
         return varints.read_varint(data, start, limit)
     except ValueError as error:
         raise MalformedError(str(error)) from None
-
-
-def signed(zigzag: int) -> int:
-    """Return the number that a zigzag encoding stands for."""
-    return zigzag >> 1 ^ -(zigzag & 1)

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor as Field
 
 from millstream.record.schema_ids import Framed, WireFormatError
-from millstream.shared.varints import encode_varint
+from millstream.shared.varints import encode_varint, from_zigzag
 from millstream_server.schemas.decoding import scalars
 from millstream_server.schemas.decoding.protobuf_well_known import notation_of
 from millstream_server.schemas.formats.model import SchemaSource
@@ -20,7 +20,6 @@ from millstream_server.schemas.splicing.outline import (
     Outline,
     Region,
     read_varint,
-    signed,
 )
 
 _VARINT, _FIXED_64, _SIZED, _GROUP, _GROUP_END, _FIXED_32 = range(6)
@@ -237,7 +236,7 @@ class _Reader:
             case Field.TYPE_BOOL:
                 return bool(number)
             case Field.TYPE_SINT32 | Field.TYPE_SINT64:
-                return signed(number)
+                return from_zigzag(number)
             case Field.TYPE_UINT32 | Field.TYPE_UINT64:
                 return number
             case Field.TYPE_INT64:

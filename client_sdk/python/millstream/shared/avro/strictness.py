@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from millstream.shared.avro.schemas import Node
-from millstream.shared.varints import VARINT_BYTES_MAX, read_varint
+from millstream.shared.varints import VARINT_BYTES_MAX, from_zigzag, read_varint
 
 #: Returns the end of the value at a position of a payload.
 _Skip = Callable[[bytes, int], int]
@@ -148,4 +148,4 @@ def _read_long(data: bytes, at: int) -> tuple[int, int]:
     if zigzag >= 0x80:
         zigzag, end = read_varint(data, at, len(data))
         zigzag %= 2**64  # Like fastavro and Java, ignore the spare bits of the tenth byte.
-    return zigzag >> 1 ^ -(zigzag & 1), end
+    return from_zigzag(zigzag), end

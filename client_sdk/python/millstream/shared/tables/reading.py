@@ -8,6 +8,7 @@ import pyarrow as pa
 
 from millstream.shared.tables.shapes import Array, List, Map, Shape, Struct
 from millstream.shared.tables.value_limits import limited_values
+from millstream.shared.wording import shortened
 
 #: The reasons why rows could not be read, or not completely, by their index.
 Problems = dict[int, str]
@@ -89,7 +90,9 @@ def isolating(
 
 def reason_of(error: Exception) -> str:
     """Return the text for the column of errors."""
-    return "it is nested too deeply" if isinstance(error, RecursionError) else str(error)[:300]
+    if isinstance(error, RecursionError):
+        return "it is nested too deeply"
+    return shortened(str(error), 300)
 
 
 def _width(shape: Shape) -> int:

@@ -18,6 +18,7 @@ import grpc_tools  # noqa: F401 - raises ImportError here instead of in protoc_p
 from google.protobuf.descriptor_pb2 import Edition, FileDescriptorProto, FileDescriptorSet
 from google.protobuf.message import DecodeError
 
+from millstream.shared.wording import shortened
 from millstream_server.schemas.formats.model import InvalidSchemaError
 from millstream_server.schemas.formats.protobuf.scanning import ScannedText, import_alias
 from millstream_server.schemas.formats.protobuf_pool import FILE_NAME
@@ -128,7 +129,8 @@ def _explain(report: str, exit_code: int) -> str:
     """Turn protoc's output into a message for the schema's author."""
     errors: dict[str, None] = {}
     for error in filter(None, map(_error_of, report.splitlines())):
-        errors[error.replace(f'"{FILE_NAME}"', "this schema")[:_ERROR_CHARACTERS_MAX]] = None
+        error = error.replace(f'"{FILE_NAME}"', "this schema")
+        errors[shortened(error, _ERROR_CHARACTERS_MAX)] = None
         if len(errors) == _ERRORS_MAX:
             break
     if errors:
