@@ -18,6 +18,7 @@ from millstream import (
 )
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
+from millstream_server.metadata import timekeeper
 from millstream_server.runtime.system.production import SystemClock
 from tests.waiting import wait_until
 
@@ -229,60 +230,25 @@ def test_a_single_line_fires_a_rule_during_and_after_a_jump(server, error_s):
         assert "wrong_clock" not in str(server.admin.list_alerts())
 
 
-@pytest.fixture
-def held_back(tmp_path, monkeypatch):
-    """A server with a record, whose metadata version cannot store the time."""
-    settings = {"folder": tmp_path / "data", "metadata_version_max": 15}
+def test_a_wrong_clock_at_the_first_starts_after_an_upgrade_deletes_nothing(tmp_path, monkeypatch):
+    settings = {"folder": tmp_path / "data"}
     (tmp_path / "archive").mkdir()
-    with ExitStack() as stack:
+    with monkeypatch.context() as without_time, ExitStack() as stack:
+        without_time.setattr(timekeeper, "observe", lambda *_: None)
         server = Server(tmp_path / "archive", monkeypatch, stack, **settings)
         server.write("before")
-        yield server
-
-
-def test_a_broker_below_metadata_version_16_pauses_retention_and_health_names_it(held_back):
-    held_back.cluster.stop(1)
-    held_back.error_s = YEAR_S
-    held_back.cluster.restart(1)
-    assert "broker 1 deletes nothing by age" in held_back.findings()["CLOCK_JUMPED"].text
-    held_back.set_clock(0)
-    held_back.let_retention_run()
-    assert held_back.count("before") == 1
-
-
-def test_a_restart_below_metadata_version_16_accepts_a_clock_only_on_request(held_back, tmp_path):
-    def restart():
-        held_back.cluster.stop(1)
-        # The file system's clock is wrong too.
-        os.utime(marker.with_name("log"), (0, time.time() + YEAR_S))
-        held_back.cluster.restart(1)
-
-    held_back.set_clock(YEAR_S)
-    (marker,) = wait_until(lambda: list(tmp_path.glob("data/*/clock-distrusted")))
-    restart()
-    assert f"delete the file {marker.name}" in held_back.findings()["CLOCK_JUMPED"].text
-    assert held_back.count("before") == 1
-    marker.unlink()
-    restart()
-    wait_until(lambda: not held_back.count("before"))
-
-
-def test_advanced_time_counts_across_a_restart_below_metadata_version_16(held_back):
-    held_back.cluster.stop(1)
-    held_back.cluster.advance(8 * DAY_S)
-    held_back.cluster.restart(1)
-    wait_until(lambda: not held_back.count("before"))
-
-
-def test_a_wrong_clock_at_the_first_start_after_an_upgrade_deletes_nothing(held_back, tmp_path):
-    held_back.cluster.close()
-    held_back.error_s = YEAR_S
+        server.cluster.stop(1)
+        server.error_s = YEAR_S
+        server.cluster.restart(1)
+    (marker,) = tmp_path.glob("data/*/clock-distrusted")
+    # The file system's clock is wrong too.
+    os.utime(marker.with_name("log"), (0, time.time() + YEAR_S))
     with ExitStack() as stack:
-        upgraded = Cluster(folder=tmp_path / "data", archive_url=f"file://{tmp_path}/archive")
-        held_back.connect(stack.enter_context(upgraded), stack)
-        held_back.let_retention_run()
-        assert held_back.count("before") == 1
-        assert "`millstream cluster accept-clock`" in held_back.findings()["CLOCK_JUMPED"].text
-        wait_until(lambda: not list(tmp_path.glob("data/*/clock-distrusted")))
-        held_back.admin.accept_clock()
-        wait_until(lambda: not held_back.count("before"))
+        upgraded = Cluster(archive_url=f"file://{tmp_path}/archive", **settings)
+        server.connect(stack.enter_context(upgraded), stack)
+        server.let_retention_run()
+        assert server.count("before") == 1
+        assert "`millstream cluster accept-clock`" in server.findings()["CLOCK_JUMPED"].text
+        server.admin.accept_clock()
+        wait_until(lambda: not server.count("before"))
+    assert not marker.exists()

@@ -17,11 +17,11 @@ from tests.cluster.machines.network import run_story
 from tests.cluster.port_mappings import PortMappings
 from tests.fakes.certificate_authority import Authority
 from tests.programs import installed
+from tests.releases import LAST_RELEASE
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-RELEASE = "f6c3630"  # 0.2.0
 NODE_IDS = (1, 2, 3)
 TOPIC, PARTITIONS, PASSWORD = "orders", 3, "a long password"
 TIMEOUT_S = 120
@@ -98,7 +98,6 @@ def three(tmp_path, stack):
     with ThreadPoolExecutor(len(NODE_IDS)) as pool:
         list(pool.map(EmbeddedNode.start, made.nodes.values()))
     with Admin.from_config(made.sdk_inside) as admin:
-        wait_until(lambda: admin.describe_quorum().metadata_version >= 4)
         admin.alter_user("ada", password=PASSWORD)
         admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS, replication_factor=3)])
     return made
@@ -186,7 +185,7 @@ def test_the_manual_leads_to_a_first_user_who_logs_in_from_another_machine(tmp_p
 
 @pytest.mark.full
 def test_the_sdk_of_the_last_release_works_through_a_named_listener(tmp_path):
-    release = released.unpack_release(tmp_path, RELEASE)
+    release = released.unpack_release(tmp_path, LAST_RELEASE)
     with Cluster(2, listeners="127.0.0.1:0,EXTERNAL://127.0.0.1:0", num_partitions=2) as cluster:
         servers = cluster.bootstrap_servers_of("EXTERNAL")
         with (

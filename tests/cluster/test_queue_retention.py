@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from millstream import InvalidConfigError, NewTopic, OffsetSpec, Producer, UnsupportedError
+from millstream import InvalidConfigError, NewTopic, OffsetSpec, Producer
 from tests.cluster.queue_member import ACCEPT, REJECT, RELEASE, QueueMember
 from tests.cluster.restored import command
 from tests.cluster.test_queue_storage import store_as
@@ -114,17 +114,6 @@ def test_a_topic_cannot_create_many_queues(native):
     names = ",".join(f"queue-{number}" for number in range(17))
     with pytest.raises(InvalidConfigError, match="more than 16 queues"):
         native.topic(configs={"retention.queues": names})
-
-
-def test_the_setting_is_rejected_while_a_broker_might_ignore_it(tmp_path):
-    with (
-        single_node(tmp_path, **{"metadata.version.max": "15"}) as node,
-        closing(Native(node.address, node.kafka_bootstrap)) as native,
-    ):
-        with pytest.raises(UnsupportedError, match="metadata version 16"):
-            protected(native, "jobs")
-        with pytest.raises(UnsupportedError, match="metadata version 16"):
-            native.admin.alter_configs({native.topic(): {"retention.queues": "workers"}})
 
 
 def test_a_restored_copy_keeps_its_jobs_and_belongs_to_no_queue(native):

@@ -307,15 +307,3 @@ def test_the_first_worker_creates_the_state_topic_and_its_own_topic_but_a_reader
         assert topic_names(client) == set()
         wait_until(lambda: not error_from(queue.receive), "queues")
         assert {queue.name, SHARE_GROUPS_TOPIC} <= topic_names(client)
-
-
-def test_queues_wait_for_the_upgrade_of_all_nodes():
-    with Cluster(config={"metadata.version.max": 14}) as cluster, clients_of(cluster) as [client]:
-        queue = PlainQueue(client).create_topic()
-        routes = {queue.name: "failed"}
-        for call in (queue.receive, lambda: queue.configure(dead_letter_topics=routes)):
-            error = error_from(call)
-            assert error.reason is Reason.UNSUPPORTED
-            assert "queues need metadata version 15" in error.message
-        assert not client.queues.ListQueues(pb.ListQueuesRequest()).queues
-        assert topic_names(client) == {queue.name}

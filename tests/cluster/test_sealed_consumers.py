@@ -17,7 +17,7 @@ from tests.kafka.clients.client import Record
 from tests.kafka.clients.confluent import Confluent
 from tests.kafka.native import Native
 from tests.kafka.single_node import single_node
-from tests.releases import LAST_VERSION, RELEASES
+from tests.releases import LAST_RELEASE
 from tests.sealing import SEAL_AT_ONCE
 
 pytestmark = pytest.mark.slow
@@ -62,9 +62,8 @@ def records(node, native):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0", LAST_VERSION])
-def test_a_released_sdk_begins_inside_a_merged_batch(node, records, tmp_path, version):
-    command = [*python(unpack_release(tmp_path, RELEASES[version])), "-c", RELEASED_CONSUMER]
+def test_a_released_sdk_begins_inside_a_merged_batch(node, records, tmp_path):
+    command = [*python(unpack_release(tmp_path, LAST_RELEASE)), "-c", RELEASED_CONSUMER]
     printed = subprocess.check_output([*command, node.address, TOPIC, str(MERGED_OFFSET)])
     expected = [[record.offset, zlib.crc32(record.value)] for record in records[MERGED_OFFSET:]]
     assert json.loads(printed) == expected

@@ -12,7 +12,6 @@ import millstream
 from millstream import Admin, Policy, Producer
 from millstream.testing import Cluster
 from millstream.v1.search_service_pb2 import SearchRequest
-from millstream_protocol.errors import Reason
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.restored import command
 from tests.compatibility.release import unpack
@@ -142,13 +141,9 @@ def test_health_notes_a_mask_that_covers_otlp_logs_but_not_spans(cluster):
         assert "1 mask applies to OpenTelemetry logs, but not to the spans in otlp-traces" in note
 
 
-@pytest.mark.parametrize(("version_max", "is_covered"), [(0, True), (15, False)])
-def test_an_acl_for_logs_covers_otlp_traces_only_in_a_new_cluster(
-    tmp_path, version_max, is_covered
-):
-    with secured_cluster(tmp_path, config={"metadata.version.max": version_max}) as secured:
+def test_an_acl_for_logs_covers_otlp_traces_in_a_new_cluster(tmp_path):
+    with secured_cluster(tmp_path) as secured:
         reader = secured.client(secured.token("reader", ("READ", "topic:@logs")))
         secured.create_topic("otlp-traces")
         request = SearchRequest(topics=["otlp-traces"])
-        error = error_from(lambda: list(reader.search.Search(request)))
-        assert (error and error.reason) == (None if is_covered else Reason.PERMISSION_DENIED)
+        assert error_from(lambda: list(reader.search.Search(request))) is None

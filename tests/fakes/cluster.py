@@ -15,6 +15,7 @@ from millstream_metadata.image import (
     ShardLease,
     TopicState,
 )
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.node_retention import NodeRetention
@@ -25,7 +26,9 @@ class FakeMetadata:
     """The image shared by the fake views of several nodes."""
 
     def __init__(self) -> None:
-        self.image = replace(EMPTY_IMAGE, version=1, cluster_id="test")
+        self.image = replace(
+            EMPTY_IMAGE, version=1, metadata_version=OLDEST_VERSION, cluster_id="test"
+        )
         self.views: list[FakeClusterView] = []
         # Errors for the next ISR proposals. Set ``hold_alter`` to delay the responses.
         self.alter_refusals: list[str | ServiceError] = []

@@ -9,7 +9,6 @@ import pytest
 
 from millstream import Admin, NewTopic, search, search_counts, search_patterns
 from millstream.testing import Cluster
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_server.dashboards.overview import overview
 from tests.cluster.test_logging_recipes import DJANGO_PROJECT, Project, status_of
 from tests.fakes.interfaces import ports_in_a_row
@@ -233,7 +232,7 @@ def test_three_failed_requests_are_one_problem_and_one_notification(
         found = [(each.problem.exception_type, each.problem.occurrences) for each in problems]
         assert sorted(found) == sorted((name, len(ORDERS)) for name in BUGS.values())
         assert {tuple(each.problem.versions) for each in problems} == {("1.4.0",)}
-        [panel] = (each for each in overview(SCHEMAS_VERSION).panels if "Failed" in each.title)
+        [panel] = (each for each in overview().panels if "Failed" in each.title)
         assert count_of(address, panel.query, panel.statistic) == len(requests)
 
         # When a later error has notified, the rule has decided on all earlier ones.

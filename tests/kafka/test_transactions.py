@@ -1,15 +1,12 @@
 """Transactions beyond the table of features: `kafka-transactions`, recovery, and rejections."""
 
-from contextlib import closing
-
 import pytest
 from confluent_kafka import KafkaException, Producer
 
 from tests.fakes.kafka_transactions import KafkaTransactions
 from tests.kafka.clients.client import TIMEOUT_S, Record
 from tests.kafka.clients.java_tools import JavaTools
-from tests.kafka.native import Native, new_name
-from tests.kafka.single_node import single_node
+from tests.kafka.native import new_name
 
 HOUR_MS = 3_600_000
 
@@ -94,21 +91,3 @@ def test_another_client_commits_twice_with_the_saved_id_and_epoch(native):
             assert not restored.end(commit=True)
         assert native.settle(topic) == "complete_commit"
     assert (native.end(topic), [one.value for one in native.consume(topic)]) == (2, [b"value"])
-
-
-@pytest.fixture(scope="module")
-def held_back(tmp_path_factory):
-    """A node whose metadata version has no transactions."""
-    with (
-        single_node(tmp_path_factory.mktemp("held"), metadata_version_max=4) as node,
-        closing(Native(node.address, node.kafka_bootstrap)) as native,
-    ):
-        yield native
-
-
-def test_an_older_metadata_version_gives_an_error_instead_of_a_timeout(kind, held_back, tmp_path):
-    topic, client = held_back.topic(), kind(held_back.kafka_bootstrap, tmp_path)
-    with pytest.raises(client.error, match=r"(?i)metadata version|authoriz") as refusal:
-        client.transaction(topic, [b"value"])
-    assert "timed out" not in str(refusal.value).lower()
-    assert held_back.end(topic) == 0

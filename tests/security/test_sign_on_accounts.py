@@ -4,12 +4,10 @@ import pytest
 
 from millstream import Admin
 from millstream.v1 import broker_service_pb2 as broker_pb
-from millstream_metadata.metadata_version import IDENTITY_VERSION
 from tests.fakes.scripted_provider import ScriptedProvider
 from tests.fakes.webhook import Webhook
 from tests.security.secured import acl
 from tests.security.sign_on import (
-    EXIT_INVALID_REQUEST,
     caller_of,
     cluster_with_single_sign_on,
     command_output,
@@ -172,15 +170,3 @@ def test_a_principal_that_is_an_id_is_shown_with_a_readable_name(tmp_path, provi
         assert '"User:7f3a"' in command_output(one, "alert describe mine --format json")
         assert lines(action="ApplyAlerts", who="7f3a", display_name="ann@example.com")
         assert "use the id" in command_output(one, "acl deny ann@example.com all --cluster")
-
-
-def test_a_cluster_that_can_still_roll_back_suspends_users_but_binds_no_names(tmp_path, provider):
-    config = {"metadata.version.max": IDENTITY_VERSION - 1}
-    with cluster_with_single_sign_on(tmp_path, provider, 1, config) as one:
-        session = log_in(one, provider, "ann")
-        assert "subject" not in command_output(one, "user list --format json")
-        command_output(one, "token create ann@example.com", exit_code=EXIT_INVALID_REQUEST)
-        failed_login(one, provider, "ann", groups=None, email_verified=False)
-        assert rejection_of(one, session) == ""
-        failed_login(one, provider, "ann", groups=None)
-        assert "revoked" in rejection_of(one, session)

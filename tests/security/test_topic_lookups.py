@@ -8,7 +8,7 @@ import pytest
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream_server.security.audit import SecurityAudit
 from tests.cluster.released import python, unpack_release
-from tests.releases import LAST_VERSION, RELEASES
+from tests.releases import LAST_RELEASE
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, request
 from tests.security.secured import acl, secured_cluster
@@ -76,14 +76,13 @@ def test_audit_mode_neither_hides_settings_nor_logs_a_lookup(tmp_path, monkeypat
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0", LAST_VERSION])
-def test_a_released_sdk_reports_append_times_without_describe_configs(secured, tmp_path, version):
-    secured.admin.metadata.CreateTopic(pb.CreateTopicRequest(name=version, configs=SETTINGS))
+def test_a_released_sdk_reports_append_times_without_describe_configs(secured, tmp_path):
+    secured.admin.metadata.CreateTopic(pb.CreateTopicRequest(name="released", configs=SETTINGS))
     secured.add_acls(
-        *(acl("ANONYMOUS", granted, f"topic:{version}") for granted in ("READ", "WRITE"))
+        *(acl("ANONYMOUS", granted, "topic:released") for granted in ("READ", "WRITE"))
     )
-    command = [*python(unpack_release(tmp_path, RELEASES[version])), "-c", RELEASED_CLIENT]
-    printed = subprocess.check_output([*command, secured.addresses[0], version], timeout=120)
+    command = [*python(unpack_release(tmp_path, LAST_RELEASE)), "-c", RELEASED_CLIENT]
+    printed = subprocess.check_output([*command, secured.addresses[0], "released"], timeout=120)
     reported_ms, stored_ms = json.loads(printed)
     assert reported_ms == stored_ms > 1
 

@@ -1,4 +1,4 @@
-"""A cluster of 0.2.0 is upgraded and then secured with rolling restarts, while clients run."""
+"""A cluster is secured with rolling restarts, while clients run."""
 
 import secrets
 from concurrent.futures import ThreadPoolExecutor

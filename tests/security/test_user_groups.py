@@ -16,7 +16,6 @@ from millstream import (
     InvalidRequestError,
     Parser,
     PermissionDeniedError,
-    UnsupportedError,
     search,
 )
 from millstream.v1 import broker_service_pb2 as broker
@@ -253,15 +252,6 @@ def test_a_declaration_can_name_a_group(run, admin, tmp_path):
 def test_an_acl_cannot_name_all_groups(admin):
     with pytest.raises(InvalidRequestError, match="cannot be a pattern"):
         admin.create_acls([Acl("Group:*", "READ", "TOPIC", "logs", permission="DENY")])
-
-
-def test_acls_for_groups_wait_for_the_upgrade_of_all_nodes(tmp_path):
-    with (
-        cluster_with_groups(tmp_path, **{"metadata.version.max": "13"}) as secured,
-        admin_of(secured) as admin,
-        pytest.raises(UnsupportedError, match="metadata version 14"),
-    ):
-        admin.create_acls([Acl("Group:a", "READ", "TOPIC", "logs")])
 
 
 def test_a_jwt_without_the_claim_leaves_the_stored_groups_unchanged(tmp_path):

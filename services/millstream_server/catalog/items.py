@@ -14,7 +14,6 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from enum import StrEnum
 from typing import Any, ClassVar
 
-from millstream_metadata.metadata_version import ALERTS_VERSION, REVISIONS_VERSION, check_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.catalog.names import invalid, printable_name
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
@@ -39,7 +38,6 @@ class Items[Wanted, Stored](ABC):
     noun: ClassVar[str]
     #: The name of the kind's field in ``Catalog`` and ``ChangeCatalog``.
     collection: ClassVar[str]
-    metadata_version: ClassVar[int] = ALERTS_VERSION
 
     def __init__(self, transaction: CatalogTransaction) -> None:
         self.transaction = transaction
@@ -51,7 +49,6 @@ class Items[Wanted, Stored](ABC):
         self, wanted: Mapping[str, Wanted], revisions: Mapping[str, int], *, create_only: bool
     ) -> dict[str, Action]:
         """Create and replace items, and return the effect on each. All keys are names."""
-        check_allowed(self.collection, self.metadata_version, self.image.metadata_version)
         if surplus := revisions.keys() - wanted.keys():
             raise invalid(f"the {self._label(min(surplus))} has a revision, but no definition")
         actions = {}
@@ -103,9 +100,7 @@ class Items[Wanted, Stored](ABC):
         return item
 
     def revision(self, name: str) -> int:
-        """Return the revision of a stored item, or 0 while older nodes may change it unnoticed."""
-        if self.image.metadata_version < REVISIONS_VERSION:
-            return 0
+        """Return the revision of a stored item."""
         return self.image.catalog.revision_of(self.collection, name)
 
     @abstractmethod
@@ -130,21 +125,18 @@ class Items[Wanted, Stored](ABC):
         return f"{self.noun} {printable_name(name)}"
 
     def _next_revision(self, name: str) -> int:
-        # An older release restored dashboards with revisions beyond the catalog's counter.
+        # The stored revision of a restored dashboard may be beyond the catalog's counter.
         own = self.revision(name) if name in self.stored else 0
         return max(self.image.catalog.revision, own) + 1
 
     def _set_revision(self, name: str, revision: int) -> None:
-        if self.image.metadata_version >= REVISIONS_VERSION:
-            revisions = self.transaction.change.item_revisions
-            revisions.add(collection=self.collection, name=name, revision=revision)
+        revisions = self.transaction.change.item_revisions
+        revisions.add(collection=self.collection, name=name, revision=revision)
 
     def _check_revision(self, name: str, expected: int) -> None:
         current = self.revision(name) if name in self.stored else None
         if expected in (0, current):
             return
-        if current == 0:
-            check_allowed("revisions", REVISIONS_VERSION, self.image.metadata_version)
         raise ServiceError(
             Reason.VERSION_CONFLICT,
             f"the {self._label(name)} was {'changed' if current else 'deleted'} meanwhile, so your "

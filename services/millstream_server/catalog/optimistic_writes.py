@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import FIRST_VERSION, check_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -19,7 +18,6 @@ from millstream_server.runtime.rpc.callers import Caller
 #: An attempt fails only if another change has succeeded. A broker that is far from the controller
 #: can lose against a long burst of those.
 ATTEMPTS_MAX = 1000
-_RAISE_S = 3.0
 # An election takes about a second. After a longer outage, the client should try another broker.
 _BARRIER_MS = 5_000
 
@@ -42,11 +40,8 @@ async def current_image(plane: MetadataPlane) -> Image:
 class OptimisticWrites:
     """Writes one change at a time, so that a broker does not compete with itself."""
 
-    def __init__(self, plane: MetadataPlane, features: str, metadata_version: int) -> None:
-        """The changes need this metadata version. ``features`` names them in the plural."""
+    def __init__(self, plane: MetadataPlane) -> None:
         self._plane = plane
-        self._features = features
-        self._metadata_version = metadata_version
         self._writing = asyncio.Lock()
 
     async def write[Response](
@@ -58,7 +53,7 @@ class OptimisticWrites:
         the response of the last plan. Raises ServiceError."""
         async with self._writing:
             for _ in range(ATTEMPTS_MAX):
-                write, response = await plan(await self._supported_image())
+                write, response = await plan(await current_image(self._plane))
                 if write is None:
                     return response
                 outcome = await self._plane.execute(write, caller=caller)
@@ -67,13 +62,3 @@ class OptimisticWrites:
                         await self._plane.wait_for_version(outcome.version)
                     return response
         raise keeps_changing()
-
-    async def _supported_image(self) -> Image:
-        image = await current_image(self._plane)
-        # A new cluster raises its version just after it has started.
-        with suppress(ServiceError, TimeoutError):
-            async with asyncio.timeout(_RAISE_S):
-                while image.metadata_version == FIRST_VERSION:
-                    image = await self._plane.wait_for_version(image.version + 1)
-        check_allowed(self._features, self._metadata_version, image.metadata_version)
-        return image

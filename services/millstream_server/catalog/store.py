@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from msgspec import Struct, field
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import ALERTS_VERSION
 from millstream_protocol.v1.controller_service_pb2 import AlterCatalog, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.catalog.limits import check_limits
@@ -36,7 +35,7 @@ class CatalogStore:
         self.log_topics = log_topics
         self._plane = authorizer.plane
         self.clock = clock
-        self._writes = OptimisticWrites(self._plane, "alerts and saved searches", ALERTS_VERSION)
+        self._writes = OptimisticWrites(self._plane)
 
     def begin(self, caller: Caller, image: Image) -> CatalogTransaction:
         """Return a transaction on an image, under the node's current ACLs."""

@@ -7,7 +7,6 @@ from typing import ClassVar
 
 from millstream.v1.parser_service_pb2 import Parser
 from millstream.v1.policy_service_pb2 import Policy
-from millstream_metadata.metadata_version import check_allowed
 from millstream_protocol.errors import ServiceError
 from millstream_server.catalog.items import Items
 from millstream_server.catalog.names import check_names, invalid
@@ -47,12 +46,6 @@ class TopicItems[Definition: Parser | Policy, Stored](Items[Stored, Stored]):
             await asyncio.sleep(0)
         self.transaction.caller.add_to_audit({"topics": listed(sorted(entries))})
         return records
-
-    def delete(self, name: str, revision: int = 0) -> None:
-        """Below the kind's metadata version, the error is UNSUPPORTED. For the other kinds, it is
-        UNKNOWN_RESOURCE. Programs may rely on either, because both have been released."""
-        check_allowed(self.collection, self.metadata_version, self.image.metadata_version)
-        super().delete(name, revision)
 
     @abstractmethod
     def _record_of(self, definition: Definition) -> Stored:

@@ -10,9 +10,7 @@ from millstream_protocol.errors import Reason, ServiceError
 
 #: How long a node may take to respond.
 TIMEOUT_S = 1.0
-#: The ``if_unimplemented`` message of a forwarded call.
-TOO_OLD = "runs a version that does not support this call"
-#: Begins the failure of a node that is neither fenced nor too old.
+#: Begins the failure of a node that is not fenced.
 NO_RESPONSE = "did not respond"
 _SHARED_S = 1.0
 
@@ -40,8 +38,6 @@ async def ask_each[T](
 
 def failure_of(error: ServiceError) -> str:
     """Continue a sentence that begins with the node whose call has failed."""
-    if error.reason is Reason.UNSUPPORTED:
-        return TOO_OLD
     if error.reason is Reason.TIMED_OUT:
         return f"{NO_RESPONSE} in time"
     return f"{NO_RESPONSE}: {error.message}"

@@ -58,7 +58,6 @@ class FindingCode(StrEnum):
     LONG_TRANSACTION = "LONG_TRANSACTION"
     RETENTION_UNCONFIRMED = "RETENTION_UNCONFIRMED"
     RETENTION_MISMATCH = "RETENTION_MISMATCH"
-    RETENTION_AWAITS_UPGRADE = "RETENTION_AWAITS_UPGRADE"
     CLOCK_JUMPED = "CLOCK_JUMPED"
     CLOCK_CORRECTED = "CLOCK_CORRECTED"
     POLICIES_UNCONFIRMED = "POLICIES_UNCONFIRMED"
@@ -229,9 +228,6 @@ class ClusterFacts(NamedTuple):
     #: Empty if the quorum did not respond.
     voter_ids: Collection[int] = ()
     retention: Sequence[RetentionFacts] = ()
-    #: The brokers whose records show that log.retention.ms was lowered, if ``retention`` is empty
-    #: because of the metadata version.
-    overdue_broker_ids: Collection[int] = ()
     disks: Sequence[DiskFacts] = ()
 
 
@@ -513,13 +509,6 @@ def _check_transactions(
 def _check_retention(facts: ClusterFacts) -> list[Finding]:
     """These findings are advisory, so that the rolling restart that changes a value can finish."""
     findings = []
-    if facts.overdue_broker_ids:
-        remedy = f"{restore_advice('log.retention.ms', -1)}, or finish the upgrade and"
-        findings.append(
-            _lower_retention(
-                FindingCode.RETENTION_AWAITS_UPGRADE, facts.overdue_broker_ids, f": {remedy}"
-            )
-        )
     for setting, applied, configured in facts.retention:
         lower = {node_id: value for node_id, value in configured.items() if value != applied}
         if not lower:

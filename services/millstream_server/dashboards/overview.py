@@ -1,36 +1,31 @@
 """The dashboard that every cluster has. It names only fields that all formats of lines share."""
 
 from millstream.v1 import dashboard_service_pb2 as pb
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_server.logs.patterns.problems import MAY_BE_ERROR
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 OVERVIEW_NAME = "Overview"
-_ERRORS = "level>=error"
 
 
-def overview(metadata_version: int) -> pb.Dashboard:
-    """Return the built-in dashboard. It counts error lines while the cluster may have brokers that
-    cannot compare trace IDs."""
-    links_traces = metadata_version >= SCHEMAS_VERSION
-    counted = "Failed requests and other errors" if links_traces else "Errors"
+def overview() -> pb.Dashboard:
+    """Return the built-in dashboard."""
     searches = [
         pb.DashboardPanel(
             title="Lines by service", kind=pb.DASHBOARD_PANEL_KIND_GRAPH, group_by=["service"]
         ),
         pb.DashboardPanel(
-            title=f"{counted} by service",
+            title="Failed requests and other errors by service",
             kind=pb.DASHBOARD_PANEL_KIND_GRAPH,
-            query=_ERRORS,
-            statistic="occurrences(trace_id)" if links_traces else "",
+            query="level>=error",
+            statistic="occurrences(trace_id)",
             group_by=["service"],
         ),
         pb.DashboardPanel(
-            title="New problems" if links_traces else "New error patterns",
+            title="New problems",
             kind=pb.DASHBOARD_PANEL_KIND_PATTERNS,
-            query=MAY_BE_ERROR if links_traces else _ERRORS,
+            query=MAY_BE_ERROR,
             only_new=True,
-            problems=links_traces,
+            problems=True,
         ),
         pb.DashboardPanel(title="Slowest routes", kind=pb.DASHBOARD_PANEL_KIND_ROUTES, top=5),
     ]

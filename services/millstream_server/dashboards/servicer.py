@@ -5,7 +5,6 @@ from collections.abc import Iterable
 from copy import copy
 
 from millstream.v1 import dashboard_service_pb2 as pb
-from millstream_metadata.metadata_version import DASHBOARDS_VERSION
 from millstream_server.catalog.items import Items, delete_item
 from millstream_server.catalog.names import invalid
 from millstream_server.catalog.store import CatalogStore, CatalogTransaction
@@ -21,7 +20,6 @@ from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 class _Dashboards(Items[pb.Dashboard, pb.Dashboard]):
     noun = "dashboard"
     collection = "dashboards"
-    metadata_version = DASHBOARDS_VERSION
 
     def revision(self, name: str) -> int:
         return self.stored[name].revision
@@ -69,7 +67,7 @@ class _Dashboards(Items[pb.Dashboard, pb.Dashboard]):
         return True
 
     def _set_revision(self, name: str, revision: int) -> None:
-        """Do nothing: a dashboard holds its own revision, where version 0.5.0 also maintains it."""
+        """Do nothing: a dashboard holds its own revision."""
 
     def _label(self, name: str) -> str:
         return f"{self.noun} {clipped(name)!r}"
@@ -114,7 +112,7 @@ class DashboardServicer:
     ) -> pb.ListDashboardsResponse:
         """Return the visible dashboards."""
         dashboards = _Dashboards(await self._store.read(caller))
-        built_in = overview(dashboards.transaction.image.metadata_version)
+        built_in = overview()
         if request.name == OVERVIEW_NAME:
             found = [built_in]
         elif request.name:

@@ -2,6 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Set
 
+import grpc
+
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -14,7 +16,7 @@ from millstream_server.runtime.network.addresses import (
     split_address,
 )
 from millstream_server.runtime.network.channels import OPTIONS, Dial
-from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.rpc.errors import error_of
 
 _TIMEOUT_S = 3.0
 _NODE_ID_MAX = 2**31 - 1
@@ -31,20 +33,18 @@ def inspector(dial: Dial) -> Inspector:
     async def inspect(node_id: int, address: str) -> pb.DescribeQuorumResponse:
         async with dial(node_id, address, OPTIONS) as channel:
             method = pb_grpc.ControllerServiceStub(channel).DescribeQuorum
-            lacks_role = "it does not have the role metadata"
             try:
-                return await forward(
-                    method,
-                    pb.DescribeQuorumRequest(),
-                    None,
-                    _TIMEOUT_S,
-                    if_unimplemented=lacks_role,
+                response: pb.DescribeQuorumResponse = await method(
+                    pb.DescribeQuorumRequest(), timeout=_TIMEOUT_S
                 )
-            except ServiceError as error:
+            except grpc.RpcError as error:
+                lacks_role = error.code() is grpc.StatusCode.UNIMPLEMENTED
+                cause = "it does not have the role metadata" if lacks_role else error_of(error)
                 raise _invalid(
-                    f"the controller cannot use node {node_id} at {address}: {error}. "
+                    f"the controller cannot use node {node_id} at {address}: {cause}. "
                     "Check the address, and that the node is running"
                 ) from None
+            return response
 
     return inspect
 

@@ -18,7 +18,6 @@ from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config.listener_syntax import format_entries, parse_entries
 from millstream_server.node.config.listeners import Listener, with_ports
-from millstream_server.node.files.data_folder import LOG_FOLDER
 from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 from millstream_server.runtime.system.platform import memory_folder
 from millstream_server.testing.moving_clock import MovingClock
@@ -224,7 +223,6 @@ class Cluster:
         """Restart a node with its data and its address, and wait until it is ready."""
         if node_id in self._nodes:
             self.stop(node_id)
-        self._clock.touch(Path(self._configs[node_id].data_dir, LOG_FOLDER))
         node = self._nodes[node_id] = NodeThread(self._configs[node_id], self._clock)
         node.wait_ready()
 

@@ -1,7 +1,5 @@
 """A clock whose wall time a test can move forward."""
 
-import os
-from pathlib import Path
 from uuid import uuid4
 
 from millstream_server.runtime.system.production import SystemClock
@@ -22,10 +20,3 @@ class MovingClock(SystemClock):
     def elapsed_ms(self) -> int:
         """Include the skipped time, so that the cluster counts it as real."""
         return super().elapsed_ms() + self.ahead_ms
-
-    def touch(self, log_folder: Path) -> None:
-        """Give a log directory this clock's time. Below metadata version 16, its broker would
-        otherwise take the skipped time for a downtime."""
-        if self.ahead_ms and log_folder.exists():
-            now_s = self.wall_ms() / 1000
-            os.utime(log_folder, (now_s, now_s))

@@ -27,11 +27,6 @@ spec:
       containers:
         - name: check
           {{- include "millstream.jobContainer" . | nindent 10 }}
-          {{- /* Images before 0.7.0 lack the module. */}}
-          command:
-            - sh
-            - -c
-            - 'python -c "import $0" || exit 0; exec python -m "$0" "$@"'
-            - millstream_server.node.stateful_set
+          command: [python, -m, millstream_server.node.stateful_set]
           args: {{ prepend $highestPods "9644" | toJson }}
 {{- end }}

@@ -1,6 +1,5 @@
 # Opens port 9093 of brokers and coordinators for Kafka clients, with TLS if the gRPC port has it. In an overlay:
 #   components: [../../components/kafka]
-# If the cluster still runs 0.1.0, read "Upgrading" under 0.2.0 in CHANGELOG.md first.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

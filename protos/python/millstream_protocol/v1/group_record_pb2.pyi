@@ -461,7 +461,7 @@ class MemberMetadataValue(_message.Message):
     rack: _builtins.str
     """Rack of the client. Empty: unknown."""
     topic_pattern: _builtins.str
-    """Pattern of additional subscribed topics. Empty: none."""
+    """The pattern in the syntax of release 0.2.0. It is only read: releases up to 0.7.0 have stored it instead of `re2_topic_pattern`."""
     assignor: _builtins.str
     """Name of the assignor that the member requests."""
     session_timeout_ms: _builtins.int
@@ -469,9 +469,7 @@ class MemberMetadataValue(_message.Message):
     rebalance_timeout_ms: _builtins.int
     """How long the member may take to release a revoked partition, in milliseconds."""
     re2_topic_pattern: _builtins.str
-    """Replaces `topic_pattern` for a pattern that version 0.2.0 may be unable to parse. That version could not load a shard with such
-    a pattern.
-    """
+    """Pattern of additional subscribed topics, in RE2's syntax. Empty: none."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of the topics subscribed to, sorted."""

@@ -48,22 +48,16 @@ class GetBrokerUsageResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     USAGE_FIELD_NUMBER: _builtins.int
-    HAS_OVERDUE_RECORDS_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
     ARCHIVE_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
-    DISTRUSTS_CLOCK_FIELD_NUMBER: _builtins.int
-    has_overdue_records: _builtins.bool
-    """See `RetentionReport`, which a cluster below metadata version 6 cannot store."""
-    distrusts_clock: _builtins.bool
-    """True if the broker deletes nothing by age, although it has a session."""
     @_builtins.property
     def usage(self) -> _monitoring_service_pb2.BrokerUsage:
         """The figures."""
 
     @_builtins.property
     def disk(self) -> Global___DiskReport:
-        """How the disk fills. Brokers of version 0.3.0 leave it unset."""
+        """How the disk fills."""
 
     @_builtins.property
     def archive(self) -> Global___ArchiveReport:
@@ -77,15 +71,13 @@ class GetBrokerUsageResponse(_message.Message):
         self,
         *,
         usage: _monitoring_service_pb2.BrokerUsage | None = ...,
-        has_overdue_records: _builtins.bool = ...,
         disk: Global___DiskReport | None = ...,
         archive: Global___ArchiveReport | None = ...,
         backup: Global___BackupReport | None = ...,
-        distrusts_clock: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backup", b"backup", "disk", b"disk", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backup", b"backup", "disk", b"disk", "distrusts_clock", b"distrusts_clock", "has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backup", b"backup", "disk", b"disk", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 
 from millstream_metadata.decisions.in_sync import PARTITIONS_PER_REQUEST_MAX, UP_TO_DATE
-from millstream_metadata.metadata_version import HANDOVER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
@@ -31,8 +30,6 @@ class MissedTrims:
 
     async def store_if_missed(self, state: Partition, start_offset: int) -> None:
         """Store this leader's trim, unless all replicas have confirmed it. Raises ServiceError."""
-        if self._context.cluster.image.metadata_version < HANDOVER_VERSION:
-            return
         if not start_offset or _is_confirmed(state, start_offset):
             return
         outcome: asyncio.Future[ServiceError | None] = asyncio.get_running_loop().create_future()

@@ -15,7 +15,7 @@ from functools import partial
 import structlog
 
 from millstream.shared.wording import format_size
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import disk_service_pb2 as pb
 from millstream_server.broker.disk_space import limit_plan
 from millstream_server.broker.disk_space.servicer import DiskServicer, is_limited
@@ -25,7 +25,6 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import evictable_bytes
 from millstream_server.broker.replicas.unsealed import is_in_isr, lasting_bytes
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
-from millstream_server.cluster.fan_out import TOO_OLD
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.storage.model.log_key import LogKey
 
@@ -212,10 +211,9 @@ class DiskLimit:
                 await self._servicer.delete_oldest(request, None)
             else:
                 method = self._peers.disk_stub(image, state.leader_id).DeleteOldest
-                await forward(method, request, None, _TIMEOUT_S, if_unimplemented=TOO_OLD)
+                await forward(method, request, None, _TIMEOUT_S)
         except ServiceError as error:
-            cause = "it needs an upgrade" if error.reason is Reason.UNSUPPORTED else error.reason
-            return f"broker {state.leader_id}, a leader, did not delete records ({cause})"
+            return f"broker {state.leader_id}, a leader, did not delete records ({error.reason})"
         self.deleted_records += max(0, count)
         self._reported_until_ms = self._context.clock.monotonic_ms() + _HOUR_MS
         return ""

@@ -48,7 +48,7 @@ class SubscribeHandler:
         self, request: pb.SubscribeRequest, caller: Caller
     ) -> AsyncGenerator[pb.SubscribeResponse]:
         """Yield the records in response messages. Raises ServiceError."""
-        grpc_isolation(request.isolation_level)  # An older leader would not check it.
+        grpc_isolation(request.isolation_level)  # Reject it before any leader is asked.
         for name in ("start", "stop"):
             if request.HasField(name):  # Modifying an absent field would create it.
                 settle_position(getattr(request, name), self._context.clock.wall_ms())

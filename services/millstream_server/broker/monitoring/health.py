@@ -8,7 +8,6 @@ from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState
-from millstream_metadata.metadata_version import RETENTION_VERSION
 from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse, SealingLag
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
@@ -79,12 +78,6 @@ def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
         retention=[
             RetentionFacts(name, applied, image.retention.configured(name))
             for name, applied in image.retention.applied().items()
-        ],
-        # From this version on, the metadata stores the retention reports.
-        overdue_broker_ids=[
-            node_id
-            for node_id, response in reports.usage.items()
-            if response.has_overdue_records and image.metadata_version < RETENTION_VERSION
         ],
         disks=[
             _disk_facts(image, response)._replace(awaits_uploads=node_id in waiting_ids)

@@ -66,14 +66,11 @@ class OwnUsage:
                 traffic=self._traffic.recent(context.clock.monotonic_ms()).total(),
                 history=self._traffic.samples,
             )
-        overdue = context.cluster.retention.report.has_overdue_records
         return pb.GetBrokerUsageResponse(
             usage=usage,
-            has_overdue_records=overdue,
             disk=self._monitor.report(),
             archive=context.archiving.report(),
             backup=context.backups.report(with_deleted_topics=request.include_deleted_topics),
-            distrusts_clock=context.clock.timeline().is_stale and context.cluster.in_session(),
         )
 
     async def get_replica_usage(

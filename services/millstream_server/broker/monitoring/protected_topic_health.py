@@ -12,7 +12,6 @@ from millstream.shared.units.formats import format_duration
 from millstream.shared.wording import format_size
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import QUEUE_RETENTION_VERSION
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.queue_retention import (
     DEAD_LETTER_QUEUES,
@@ -139,8 +138,6 @@ def unprotected_findings(
     image: Image, listing: pb.ListQueuesResponse, defaults: Mapping[str, str], may_name: MayName
 ) -> list[Finding]:
     """Name the topics that should have one of the settings, but lack it."""
-    if image.metadata_version < QUEUE_RETENTION_VERSION:
-        return []
     texts = []
     wanted = {*_celery_topics(image), *_dead_letter_topics(image, listing)}
     for name, group_id, setting in sorted(wanted):

@@ -33,8 +33,8 @@ from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
 from millstream_server.broker.monitoring.topic_usage import ReplicaReports
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.cluster.clock.health import clock_findings, paused_retention_findings
-from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, SharedResult, ask_each
+from millstream_server.cluster.clock.health import clock_findings
+from millstream_server.cluster.fan_out import TIMEOUT_S, SharedResult, ask_each
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.health_rules import Finding
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -56,7 +56,7 @@ from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 _NAMED_TOPICS_MAX = 10_000
 # A preview may read the index of every segment.
 _PREVIEW_TIMEOUT_S = 3.0
-# Brokers of every version serve this request. No topic has this name, so no partition is listed.
+# No topic has this name, so no partition is listed.
 _DISK_ONLY = DescribeLogDirsRequest(topics=["/"])
 
 
@@ -123,12 +123,7 @@ class MonitoringServicer:
         backup_reports = [usage.backup for usage in reports.usage.values()]
         backups = await self._context.backups.health(backup_reports, may_name)
         of_queues = await self._queue_findings(image, queues, listed_image, reports, caller.access)
-        if image.clock.has_time:
-            of_clocks = clock_findings(image.clock, self._context.clock.wall_ms())
-        else:
-            of_clocks = paused_retention_findings(
-                node_id for node_id, usage in reports.usage.items() if usage.distrusts_clock
-            )
+        of_clocks = clock_findings(image.clock, self._context.clock.wall_ms())
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
         further += [*group_findings(lags, caller.access), *of_policies]
         further += key_findings(image, keys, may_name)
@@ -339,7 +334,7 @@ class MonitoringServicer:
 
         async def ask(node: NodeState) -> usage_pb.GetBrokerUsageResponse:
             method = self._peers.usage_stub(image, node.node_id).GetBrokerUsage
-            return await forward(method, request, None, TIMEOUT_S, if_unimplemented=TOO_OLD)
+            return await forward(method, request, None, TIMEOUT_S)
 
         return await ask_each(_brokers(image), ask)
 

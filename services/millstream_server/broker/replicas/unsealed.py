@@ -1,15 +1,9 @@
 """Describes a replica's sealed and unsealed records to the size limits and to replication."""
 
-from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.segment.sealed_segment import SealedSegment
-
-
-def is_sealing(context: BrokerContext, replica: Replica) -> bool:
-    """Return True if the broker seals this replica's records."""
-    return replica.settings.sealing and context.cluster.image.metadata_version >= SEALING_VERSION
 
 
 def is_in_isr(context: BrokerContext, replica: Replica) -> bool:
@@ -22,7 +16,7 @@ def lasting_bytes(context: BrokerContext, replica: Replica) -> int | None:
     """Return how many unsealed bytes count in full towards the size limits, or None if all do."""
     backlog = context.sealing.lasting_backlog
     key = replica.log.key
-    if not (is_sealing(context, replica) or backlog.awaits_compaction(key)):
+    if not (replica.settings.sealing or backlog.awaits_compaction(key)):
         return None
     if not is_in_isr(context, replica):
         return 0

@@ -16,10 +16,10 @@ Every push names the leader's compaction horizon. If this log may need a tombsto
 that offset, it is stale, and the reconciler replaces it with an empty one. So is a log that is
 older than the leader's loss epoch, which the leader names instead of accepting the round.
 
-A leader of release 0.6.0 sends no horizon, and the horizon does not cover a transaction whose
-records were deleted. So if a merged batch arrives while a transaction from before this leader epoch
-or this broker's restart is open, the follower truncates to the start of that transaction. If that
-start was deleted, or another transaction would reopen, it discards the whole log.
+The horizon does not cover a transaction whose records were deleted. So if a merged batch arrives
+while a transaction from before this leader epoch or this broker's restart is open, the follower
+truncates to the start of that transaction. If that start was deleted, or another transaction would
+reopen, it discards the whole log.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.unsealed import has_sealable_backlog, is_in_isr, is_sealing
+from millstream_server.broker.replicas.unsealed import has_sealable_backlog, is_in_isr
 from millstream_server.broker.replication.bulk_writes import BulkWrites
 from millstream_server.broker.replication.follower_lane import FollowerLane
 from millstream_server.broker.replication.follower_rules import (
@@ -560,7 +560,7 @@ class FollowedPartition:
         A replica outside the ISR must not take the space that the other partitions need."""
         context = self._context
         replica = self.replica
-        if replica.internal or not (is_sealing(context, replica) and context.disk.is_short):
+        if replica.internal or not (replica.settings.sealing and context.disk.is_short):
             return False
         return not is_in_isr(context, replica) and has_sealable_backlog(context, replica)
 

@@ -286,7 +286,7 @@ class FollowerSession:
             begun_at=cursor.begun_at,
             now_ms=self._context.clock.monotonic_ms(),
         )
-        if position.HasField("log_start_offset"):  # version 0.1.0 does not send it
+        if position.HasField("log_start_offset"):
             state.followers.begins_at(self.follower_id, position.log_start_offset)
         if outcomes or state.high_watermark != mark:
             replica.deliver(outcomes)

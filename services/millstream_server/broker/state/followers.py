@@ -145,7 +145,7 @@ class Followers:
         if node_epoch != follower.node_epoch:
             follower.disconnect()
             follower.node_epoch = node_epoch
-            # The node may now run an older version that does not report this offset.
+            # The restarted node reports this offset again.
             follower.start_offset = None
         follower.begun_at = begun_at
         follower.end_offset = end_offset

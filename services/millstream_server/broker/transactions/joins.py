@@ -6,7 +6,6 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from millstream.v1 import transaction_service_pb2 as public_pb
-from millstream_metadata.metadata_version import TRANSACTIONS_VERSION, check_transactions_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
@@ -24,7 +23,6 @@ _ABOUT_THE_TRANSACTION = frozenset(
         Reason.INVALID_TRANSACTION_STATE,
         Reason.PRODUCER_FENCED,
         Reason.TRANSACTION_ABORTED,
-        Reason.UNSUPPORTED,
     }
 )
 
@@ -95,18 +93,11 @@ class TransactionJoiner:
         )
         try:
             async with asyncio.timeout(call.timeout_ms / 1000):
-                await self._check_allowed(call.timeout_ms)
                 call.join.number = await self._coordinators.join(request)
         except TimeoutError:
             call.join.error = _unavailable(f"no response within {call.timeout_ms} ms")
         except ServiceError as error:
             call.join.error = _for_producer(error)
-
-    async def _check_allowed(self, timeout_ms: int) -> None:
-        cluster = self._context.cluster
-        if cluster.image.metadata_version < TRANSACTIONS_VERSION:  # This image may be behind.
-            image = await cluster.read_barrier(timeout_ms=timeout_ms)
-            check_transactions_allowed(image.metadata_version)
 
     def _finished(self, task: asyncio.Task[None]) -> None:
         join = self._tasks.pop(task)

@@ -4,7 +4,6 @@ import asyncio
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import transaction_service_pb2 as public_pb
-from millstream_metadata.metadata_version import check_transactions_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
@@ -29,7 +28,6 @@ class MarkerServicer:
         self, request: pb.WriteMarkersRequest, caller: Caller
     ) -> pb.WriteMarkersResponse:
         """Append the marker to each partition, and wait until the ISR has synced it."""
-        check_transactions_allowed(self._context.cluster.image.metadata_version)
         _check_request(request)
         results = [self._write(request, key) for key in request.partitions]
         return pb.WriteMarkersResponse(results=[await result for result in results])

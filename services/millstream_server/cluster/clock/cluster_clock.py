@@ -49,15 +49,10 @@ class ClusterClock:
         )
         return Timeline(wall_ms, state.jumps, is_stale, is_estimated=wall_ms != own_ms)
 
-    @property
-    def has_cluster_time(self) -> bool:
-        """True once the cluster stores the time, so that the node's own check is obsolete."""
-        return self._state.has_time
-
     def verified_ms(self) -> int | None:
         """Return the time that counts as real, if the node's own check distrusts its clock."""
         own_ms = self.machine.wall_ms()
-        ahead_ms = 0 if self.has_cluster_time else self._ahead_ms(own_ms)
+        ahead_ms = 0 if self._state.has_time else self._ahead_ms(own_ms)
         return own_ms - ahead_ms if ahead_ms else None
 
     def image_changed(self, delta: Delta) -> None:

@@ -1,6 +1,6 @@
 """Describes the jumps of the cluster's clock, and the nodes with wrong clocks. It is pure."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from millstream.shared.units.formats import format_rough_duration, format_timestamp
 from millstream_metadata.clock.decisions import first_plausible, next_to_accept
@@ -8,8 +8,6 @@ from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 
-#: The file in the data folder of a broker that distrusts its clock below metadata version 16.
-MARKER_FILE_NAME = "clock-distrusted"
 # How long a jump is mentioned although it needs no action.
 _MENTION_MS = 3_600_000
 
@@ -40,17 +38,6 @@ def clock_findings(state: ClockState, wall_ms: int) -> Iterator[Finding]:
         yield Finding(
             FindingCode.NODE_CLOCK_WRONG, Severity.WARNING, text, (node_id,), advisory=True
         )
-
-
-def paused_retention_findings(node_ids: Iterable[int]) -> Iterator[Finding]:
-    """Yield a finding for each broker that distrusts its clock below metadata version 16."""
-    for node_id in sorted(node_ids):
-        text = (
-            f"broker {node_id} deletes nothing by age, because its clock has jumped ahead or it "
-            "was down for days: if the clock is wrong, correct it; if it is right, delete the file "
-            f"{MARKER_FILE_NAME} in the broker's data.dir, and restart the broker"
-        )
-        yield Finding(FindingCode.CLOCK_JUMPED, Severity.WARNING, text, (node_id,), advisory=True)
 
 
 def _unexplained_jump(state: ClockState, since_ms: int) -> Finding:

@@ -19,14 +19,13 @@ from google.protobuf.message import Message
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import NodeState
-from millstream_metadata.metadata_version import PARTITION_RESETS_VERSION, check_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import (
     check_group_id,
     retry_while,
 )
-from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD
+from millstream_server.cluster.fan_out import TIMEOUT_S
 from millstream_server.cluster.groups.lag_collection import collect_lag
 from millstream_server.cluster.groups.router import CoordinatorRouter
 from millstream_server.cluster.groups.skip_previews import DecodeRecord
@@ -151,14 +150,7 @@ class GroupFront:
                 raise out_of_touch()
             if owner is None:
                 return await self._own_coordinator().answer(method, request, caller.access)
-            answer = await self._forward(owner, method, request, caller)
-            if not answer and method == "ResetOffsets" and request.HasField("to"):
-                # A coordinator whose version does not know `to` finds nothing to reset.
-                raise ServiceError(
-                    Reason.UNSUPPORTED,
-                    f"to: node {owner.node_id} runs a version that does not support it",
-                )
-            return answer
+            return await self._forward(owner, method, request, caller)
 
         response: Message | bytes = await self._router.ask(request.group_id, ask)
         return response
@@ -166,12 +158,7 @@ class GroupFront:
     async def reset_partition(
         self, request: pb.ResetPartitionRequest, caller: Caller
     ) -> pb.ResetPartitionResponse:
-        """Reset one partition, once no coordinator of an older version can lose its fence."""
-        image = self._plane.image
-        if image.metadata_version < PARTITION_RESETS_VERSION:  # This image may be behind.
-            image = await self._plane.read_barrier()
-        features = "skips and resets of one partition"
-        check_allowed(features, PARTITION_RESETS_VERSION, image.metadata_version)
+        """Reset one partition, and audit the reset that the coordinator has made."""
         response: Any = await self.answer(request, caller, "ResetPartition")
         if isinstance(response, bytes):
             response = pb.ResetPartitionResponse.FromString(response)
@@ -233,9 +220,7 @@ class GroupFront:
             if node.node_id == self._node_id:
                 return await describe_own(request)
             path = GROUP_SERVICE.path("DescribeLag")
-            answer = await self._router.forward(
-                node, path, request, caller, TIMEOUT_S, if_unimplemented=TOO_OLD
-            )
+            answer = await self._router.forward(node, path, request, caller, TIMEOUT_S)
             return pb.DescribeLagResponse.FromString(answer)
 
         if caller.forwarded:

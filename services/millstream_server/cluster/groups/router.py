@@ -66,14 +66,12 @@ class CoordinatorRouter:
         request: Message,
         caller: Caller,
         timeout_s: float,
-        *,
-        if_unimplemented: str = "",
     ) -> bytes:
         """Make a unary call for a client, and return the serialised response. Raises
         ServiceError."""
         call: Callable[..., Awaitable[bytes]] = self.channel(node).unary_unary(path)
         data = request.SerializeToString()
-        return await forward(call, data, caller, timeout_s, if_unimplemented=if_unimplemented)
+        return await forward(call, data, caller, timeout_s)
 
     def channel(self, node: NodeState) -> Any:
         """Return the channel to a node."""

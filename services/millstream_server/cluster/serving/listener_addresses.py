@@ -5,7 +5,6 @@ A client never receives an address of another listener, not even for a node that
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, NodeState
-from millstream_metadata.metadata_version import LISTENERS_VERSION
 from millstream_server.runtime.network.addresses import join_address
 
 
@@ -22,8 +21,8 @@ def grpc_address(node: NodeState, listener: str) -> tuple[str, int]:
 def no_address(node_id: int, listener: str) -> tuple[str, int]:
     """Return the host and port of a node that lacks a named listener.
 
-    Released SDKs have no way to learn that an address is missing, so the host explains the problem
-    in their error messages. No such name resolves (RFC 6761), and no connection to port 0 succeeds.
+    The API gives an SDK no way to learn that an address is missing, so the host explains the
+    problem in its errors. No such name resolves (RFC 6761), and no connection to port 0 succeeds.
     """
     return f"node-{node_id}.has-no-listener.{listener.lower().replace('_', '-')}.invalid", 0
 
@@ -41,14 +40,3 @@ def quorum_for(
         address = grpc_address(node, listener) if node else no_address(voter.node_id, listener)
         voter.address = join_address(*address)
     return shown
-
-
-def version_problem(image: Image, listener: str) -> str:
-    """Return why the image cannot hold any address of a listener yet, or the empty string."""
-    if not listener or image.metadata_version >= LISTENERS_VERSION:
-        return ""
-    return (
-        f"the listener {listener} needs metadata version {LISTENERS_VERSION}, but the cluster is "
-        f"at version {image.metadata_version}: upgrade and start all nodes, and remove "
-        "metadata.version.max"
-    )

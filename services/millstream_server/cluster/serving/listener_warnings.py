@@ -9,28 +9,24 @@ import structlog
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, NamedListener
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.serving.listener_addresses import version_problem
 
 _log = structlog.get_logger()
-# A new cluster raises its metadata version and stores the listeners within this time.
+# A new cluster stores the listeners within this time.
 _SETTLING_S = 5.0
 
 
 class ListenerGap(NamedTuple):
-    """A reason why the clients of a listener cannot reach a node, or any node."""
+    """A reason why the clients of a listener cannot reach a node."""
 
     listener: str
     problem: str
     #: The epoch of the node concerned, so that a restart without the fix is reported again.
-    node_epoch: int = 0
+    node_epoch: int
 
 
 def find_gaps(image: Image, own: Sequence[NamedListener]) -> Iterator[ListenerGap]:
     """Compare the listeners of this node with those of all running brokers and coordinators."""
     for listener in own:
-        if problem := version_problem(image, listener.name):
-            yield ListenerGap(listener.name, problem)
-            continue
         for node in image.nodes.values():
             found = node.listener(listener.name)
             ports = (
@@ -66,8 +62,7 @@ class ListenerWarnings:
             self._timer.cancel()
 
     def _note(self, delta: Delta) -> None:
-        is_raised = delta.image.metadata_version != delta.previous.metadata_version
-        if self._timer is None and (delta.changed_node_ids or delta.reset or is_raised):
+        if self._timer is None and (delta.changed_node_ids or delta.reset):
             self._check(set())
 
     def _check(self, earlier: set[ListenerGap]) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decisions.decide import request_id_of
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import SECURITY_VERSION
 from millstream_metadata.security.principals import principal_text
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.queue_retention import QUEUES, group_ids
@@ -18,7 +17,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving import replica_listing
-from millstream_server.cluster.serving.listener_addresses import quorum_for, version_problem
+from millstream_server.cluster.serving.listener_addresses import quorum_for
 from millstream_server.cluster.serving.public_messages import (
     hide_settings,
     node_message,
@@ -227,8 +226,7 @@ class MetadataServicer:
         if listener and not owner.listener(listener).port:
             raise ServiceError(
                 Reason.COORDINATOR_LOADING,
-                version_problem(image, listener)
-                or f"the group's coordinator, node {owner.node_id}, has no listener {listener}: "
+                f"the group's coordinator, node {owner.node_id}, has no listener {listener}: "
                 "add it to listeners on every broker and coordinator",
             )
         return public.FindCoordinatorResponse(
@@ -309,8 +307,7 @@ class MetadataServicer:
 
     def _session_owner(self, caller: Caller) -> str:
         """Return the principal that must own the caller's request sessions, if ACLs apply to it."""
-        has_owners = self._plane.image.metadata_version >= SECURITY_VERSION
-        return principal_text(caller.principal) if has_owners and caller.access.restricted else ""
+        return principal_text(caller.principal) if caller.access.restricted else ""
 
     async def _check_session(self, request: pb.ExecuteRequest, caller: Caller) -> None:
         """Session ids are easy to guess. With the session of another principal, a client could read

@@ -10,7 +10,6 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.serving.history import ClusterHistory
-from millstream_server.cluster.serving.listener_addresses import version_problem
 from millstream_server.runtime.rpc.access import Access
 
 _CHECK_INTERVAL_S = 0.5
@@ -69,8 +68,6 @@ class WatchStreams:
             await self._plane.wait_for_version(1)
             if not request.accept_out_of_touch and not self._plane.in_touch():
                 raise out_of_touch()
-            if problem := version_problem(self._plane.image, listener):
-                raise ServiceError(Reason.UNAVAILABLE, problem, indeterminate=False)
             if seen is not None and seen.version > self._plane.image.version:
                 await self._catch_up()
             unsubscribe = self._plane.subscribe(note)

@@ -129,12 +129,7 @@ class TransactionCoordinators:
     async def abort_listed(self, listed: public_pb.Transaction) -> None:
         """Abort a transaction that ``list`` has returned, but not a later one of its producer."""
         request = pb.AbortListedRequest(transaction=listed)
-        try:
-            await self._ask("AbortListed", listed.transactional_id, request)
-        except ServiceError as error:
-            if error.reason is not Reason.UNSUPPORTED:
-                raise
-            await self.abort(listed.transactional_id)  # Release 0.3.0 has only this method.
+        await self._ask("AbortListed", listed.transactional_id, request)
 
     async def describe(self, transactional_id: str) -> public_pb.Transaction:
         """Describe a transactional id, including topics and groups that the client may not see."""
@@ -231,8 +226,7 @@ class TransactionCoordinators:
             return await self._local.answer(method, request)
         stub = TransactionCoordinatorServiceStub(self._channels.to(owner.node_id, owner.address))
         send: Callable[..., Awaitable[Any]] = getattr(stub, method)
-        too_old = f"node {owner.node_id} runs a release without the method {method}"
-        call = forward(send, request, None, _CALL_TIMEOUT_S, if_unimplemented=too_old)
+        call = forward(send, request, None, _CALL_TIMEOUT_S)
         return await unless_fenced(call, owner.node_id, self._image)
 
     def _image(self) -> Image:

@@ -184,8 +184,7 @@ class HangingTransactions:
 
     async def _open_in(self, partitions: Collection[_Partition]) -> list[public_pb.OpenTransaction]:
         """Ask the leaders for their open transactions. Deleted topics are skipped."""
-        # Without this topic, no producer has begun a transaction, and a broker may be too old to
-        # have the service.
+        # Without this topic, no producer has begun a transaction.
         if not self._plane.image.transaction_shards:
             return []
 

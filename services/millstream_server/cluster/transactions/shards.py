@@ -5,7 +5,6 @@ covers both kinds of shard. ``coordinator_of`` therefore finds the coordinator o
 """
 
 from millstream_metadata.image import TRANSACTIONS_TOPIC, Image
-from millstream_metadata.metadata_version import check_transactions_allowed
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.coordinators import ensure_shards, ensure_topic
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -24,12 +23,9 @@ async def image_with_shards(plane: MetadataPlane) -> Image | None:
 
 async def ensure_transaction_shards(plane: MetadataPlane, timeout_ms: int) -> Image:
     """Return an image with the shards of transactional ids, creating ``__transaction_state`` on
-    first use. Raises ServiceError: UNSUPPORTED if the metadata version is too low, and
-    COORDINATOR_LOADING while the topic cannot be created yet."""
+    first use. Raises ServiceError COORDINATOR_LOADING while the topic cannot be created yet."""
     if plane.image.transaction_shards:
         return plane.image
-    image = await plane.read_barrier(timeout_ms=timeout_ms)
-    check_transactions_allowed(image.metadata_version)
     await ensure_shards(plane, timeout_ms)
     request = pb.ExecuteRequest(ensure_transactions_topic=pb.EnsureTransactionsTopic())
     return await ensure_topic(plane, TRANSACTIONS_TOPIC, request, timeout_ms)

@@ -76,7 +76,7 @@ class RecordAges:
         self, channel: grpc.aio.Channel, wanted: Sequence[tuple[_AgeLookup, pb.RecordPosition]]
     ) -> None:
         stub = pb_grpc.UsageServiceStub(channel)
-        with suppress(grpc.RpcError):  # The leader is unreachable, or older than 0.4.0.
+        with suppress(grpc.RpcError):  # The leader is unreachable.
             for first in range(0, len(wanted), _LOOKUPS_PER_CALL):
                 asked = wanted[first : first + _LOOKUPS_PER_CALL]
                 for lookup, _ in asked:

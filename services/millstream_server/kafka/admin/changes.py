@@ -37,11 +37,6 @@ class Change:
         self._check_in_touch()
         return self._plane.image
 
-    @property
-    def metadata_version(self) -> int:
-        """A metadata version that all nodes support."""
-        return self._plane.image.metadata_version
-
     def audit_line(self, grpc_request: Message) -> AuditLine:
         """Begin the audit line of a part's twin."""
         return self._call.audit_line(grpc_request, self.topic_name)

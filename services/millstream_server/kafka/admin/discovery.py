@@ -19,7 +19,6 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.serving.listener_addresses import version_problem
 from millstream_server.cluster.topic_lookup import auto_create, find_topic, sends_logs
 from millstream_server.kafka.admin import listing
 from millstream_server.kafka.admin.departures import Departures
@@ -163,8 +162,7 @@ class Discovery:
         image = self._plane.image
         if call.listener and image.version and not listing.listed_nodes(image, call.listener):
             raise ConnectionAbortedError(
-                version_problem(image, call.listener)
-                or f"no running node has registered the listener {call.listener} yet"
+                f"no running node has registered the listener {call.listener} yet"
             )
         if self._plane.in_touch():
             self._stale_answers.clear()
@@ -240,7 +238,7 @@ class Discovery:
                 _log.warning(
                     "Kafka clients cannot reach the partitions and groups of a node",
                     target_node_id=node.node_id,
-                    action="upgrade all nodes, then restart that node with kafka.listener set",
+                    action="restart that node with kafka.listener set",
                 )
 
     def _keep(self, request_key: _RequestKey, encoded: bytes) -> None:

@@ -1,7 +1,6 @@
 """Executes the writes of one request about topics, in as few changes of the metadata as possible.
 
-Every node handles each change, and groups that subscribe by pattern rebalance after it. Until all
-nodes know batches, each write is a change of its own.
+Every node handles each change, and groups that subscribe by pattern rebalance after it.
 """
 
 import asyncio
@@ -13,7 +12,6 @@ from google.protobuf.message import Message
 from msgspec import Struct
 
 from millstream_metadata.decisions.topic_batches import BATCH_BYTES_MAX
-from millstream_metadata.metadata_version import TOPIC_BATCHES_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.kafka.admin.changes import Change, exceeds_quota
@@ -80,12 +78,11 @@ class TopicWrites:
 
     def _next_batch(self) -> list[TopicWrite]:
         batch, size = [self._pending[0]], self._pending[0].request.ByteSize()
-        if self._change.metadata_version >= TOPIC_BATCHES_VERSION:
-            for write in islice(self._pending, 1, None):
-                size += write.request.ByteSize()
-                if len(batch) >= _WRITES_PER_BATCH_MAX or size > BATCH_BYTES_MAX:
-                    break
-                batch.append(write)
+        for write in islice(self._pending, 1, None):
+            size += write.request.ByteSize()
+            if len(batch) >= _WRITES_PER_BATCH_MAX or size > BATCH_BYTES_MAX:
+                break
+            batch.append(write)
         return batch
 
     async def _outcomes(self, requests: Sequence[pb.ExecuteRequest]) -> list[_Outcome]:

@@ -8,13 +8,12 @@ from collections.abc import Sequence
 import structlog
 
 from millstream_metadata.image import Image, ShardLease
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.serving.listener_addresses import version_problem
 from millstream_server.cluster.transactions.shards import ensure_transaction_shards
 from millstream_server.kafka.protocol.messages.find_coordinator import (
     Coordinator,
@@ -22,7 +21,6 @@ from millstream_server.kafka.protocol.messages.find_coordinator import (
     FindCoordinatorResponse,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.kafka.transactions.errors import UNSUPPORTED
 from millstream_server.runtime.rpc.access import GROUP, TRANSACTIONAL_ID
 
 _log = structlog.get_logger()
@@ -71,8 +69,6 @@ class CoordinatorFinder:
         try:
             image = await _ENSURE_SHARDS[KEY_TYPES[key_type]](self._plane, _WAIT_MS)
         except ServiceError as error:
-            if error.reason is Reason.UNSUPPORTED:
-                return _rejected(keys, UNSUPPORTED, error.message, call)
             code = ErrorCode.COORDINATOR_NOT_AVAILABLE
             return [_no_coordinator(key, code, error.message) for key in keys]
         shards = set(map(image.shard_of_group, keys))
@@ -101,7 +97,7 @@ class CoordinatorFinder:
                 key=key, node_id=owner.node_id, host=found.kafka_host, port=found.kafka_port
             )
         if listener:  # ListenerWarnings logs this case
-            why = version_problem(image, listener) or (
+            why = (
                 f"the coordinator, node {owner.node_id}, has no listener {listener} in "
                 "kafka.listener"
             )

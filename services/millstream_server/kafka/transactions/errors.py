@@ -8,9 +8,6 @@ from millstream_protocol.kafka_error_codes import ErrorCode
 
 _log = structlog.get_logger()
 
-#: The response to a cluster whose metadata version has no transactions. After most other codes,
-#: librdkafka retries until its timeout expires.
-UNSUPPORTED = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 _RETRIED = {
     Reason.CONCURRENT_TRANSACTIONS: ErrorCode.CONCURRENT_TRANSACTIONS,
     Reason.COORDINATOR_LOADING: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
@@ -35,8 +32,6 @@ def code_for(error: ServiceError, *, knows_producer_fenced: bool = True) -> Erro
         _log.error("a transaction request of a Kafka client failed", reason=error.message)
     if may_retry(error):
         return _RETRIED.get(error.reason, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    if error.reason is Reason.UNSUPPORTED:
-        return UNSUPPORTED
     if error.reason is Reason.PRODUCER_FENCED and not knows_producer_fenced:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     return error.reason.kafka_code

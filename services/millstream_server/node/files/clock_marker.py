@@ -1,18 +1,16 @@
 """Keeps a broker's distrust of its clock across restarts, until the cluster stores the time.
 
 A broker that runs with a wrong clock also dates its log directory with that clock. The marker has
-the last verified time instead, and exists only while the clock is distrusted. It is written once,
-so an operator can accept the clock by deleting it before a restart. Release 0.5.0 ignores it.
+the last verified time instead. It matters if a folder from before the cluster's clock is started
+more than once before the quorum has stored a first time, which would otherwise be the wrong one.
 """
 
 import asyncio
 import os.path
-from contextlib import suppress
 
 import structlog
 
 from millstream_server.cluster.clock.cluster_clock import ClusterClock
-from millstream_server.cluster.clock.health import MARKER_FILE_NAME
 from millstream_server.node.files.data_folder import DataFolder, DataFolderError
 from millstream_server.runtime.system.checkpoint import (
     CorruptCheckpointError,
@@ -23,7 +21,7 @@ from millstream_server.runtime.system.checkpoint import (
 from millstream_server.runtime.system.interfaces import Files
 
 _log = structlog.get_logger()
-_CHECK_S = 1.0
+_FILE_NAME = "clock-distrusted"
 
 
 class ClockMarker:
@@ -31,12 +29,10 @@ class ClockMarker:
 
     def __init__(self, folder: DataFolder, files: Files) -> None:
         self._folder = folder
-        self._path = os.path.join(folder.path, MARKER_FILE_NAME)
+        self._path = os.path.join(folder.path, _FILE_NAME)
         self._files = files
         self._is_written = False
-        self._is_failing = False
-        self._stopping = asyncio.Event()
-        self._task: asyncio.Task[None] | None = None
+        self._clock: ClusterClock | None = None
 
     def load(self) -> int | None:
         """Return the last time that the previous process trusted. Raises DataFolderError."""
@@ -50,23 +46,14 @@ class ClockMarker:
         return self._folder.last_active_ms() if payload is None else int(payload)
 
     async def start(self, clock: ClusterClock) -> None:
-        """Update the marker from now on. Call this before the log directory is opened."""
+        """Write or remove the marker. Call this before the log directory is opened."""
+        self._clock = clock
         await self._update(clock)
-        self._task = asyncio.create_task(self._follow(clock))
 
     async def stop(self) -> None:
-        """Update the marker for the last time. Call this after the log directory is closed."""
-        self._stopping.set()
-        if self._task is not None:
-            await self._task
-
-    async def _follow(self, clock: ClusterClock) -> None:
-        while self._is_written or not clock.has_cluster_time:
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), _CHECK_S)
-            await self._update(clock)
-            if self._stopping.is_set():
-                return
+        """Write or remove the marker again. Call this after the log directory is closed."""
+        if self._clock is not None:
+            await self._update(self._clock)
 
     async def _update(self, clock: ClusterClock) -> None:
         verified_ms = clock.verified_ms()
@@ -76,13 +63,9 @@ class ClockMarker:
         try:
             await asyncio.to_thread(self._store, verified_ms)
         except OSError as error:
-            if not self._is_failing:
-                _log.warning(
-                    "updating the clock marker failed, retrying", path=self._path, reason=str(error)
-                )
-            self._is_failing = True
+            _log.warning("updating the clock marker failed", path=self._path, reason=str(error))
         else:
-            self._is_written, self._is_failing = is_needed, False
+            self._is_written = is_needed
 
     def _store(self, verified_ms: int | None) -> None:
         if verified_ms is None:

@@ -5,7 +5,6 @@ covers both kinds of shard. ``coordinator_of`` therefore finds the coordinator o
 """
 
 from millstream_metadata.image import SHARE_GROUPS_TOPIC, Image
-from millstream_metadata.metadata_version import check_queues_allowed
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.coordinators import ensure_shards, ensure_topic
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -13,12 +12,9 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 
 async def ensure_queue_shards(plane: MetadataPlane, timeout_ms: int) -> Image:
     """Return an image with the shards of queues, creating ``__share_group_state`` on first use.
-    Raises ServiceError: UNSUPPORTED if the metadata version is too low, and COORDINATOR_LOADING
-    while the topic cannot be created yet."""
+    Raises ServiceError COORDINATOR_LOADING while the topic cannot be created yet."""
     if plane.image.queue_shards:
         return plane.image
-    image = await plane.read_barrier(timeout_ms=timeout_ms)
-    check_queues_allowed(image.metadata_version)
     await ensure_shards(plane, timeout_ms)
     request = pb.ExecuteRequest(ensure_share_groups_topic=pb.EnsureShareGroupsTopic())
     return await ensure_topic(plane, SHARE_GROUPS_TOPIC, request, timeout_ms)

@@ -18,7 +18,7 @@ from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, ask_each
+from millstream_server.cluster.fan_out import TIMEOUT_S, ask_each
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.groups.router import GROUP_MOVES, CoordinatorRouter
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -256,9 +256,7 @@ class QueueFront:
             if node.node_id == self._node_id:
                 return await self._own_coordinator().descriptions.list_own()
             path = path_of("ListQueues")
-            data = await self._router.forward(
-                node, path, request, caller, _LIST_TIMEOUT_S, if_unimplemented=TOO_OLD
-            )
+            data = await self._router.forward(node, path, request, caller, _LIST_TIMEOUT_S)
             return pb.ListQueuesResponse.FromString(data)
 
         image = self._plane.image

@@ -27,8 +27,7 @@ from millstream_server.queues.state.suspects import SuspectWindows
 PartitionKey = tuple[bytes, int]
 
 _ID_BYTES_MAX = 255
-# Millstream 0.5.0 allowed this many dead-letter topics, so a group forgets deleted topics when it
-# has more.
+# With more dead-letter topics than this, a group forgets those of deleted topics.
 _TOPICS_MAX = WORKER_TOPICS_MAX
 # The dead-letter topics are stored in the group's record: their names, the names of their sources,
 # and about this much else for each.

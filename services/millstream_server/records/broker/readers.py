@@ -8,7 +8,7 @@ from millstream_metadata.image import Image, NodeState
 from millstream_protocol.v1 import reader_service_pb2 as reader_pb
 from millstream_protocol.v1.reader_service_pb2_grpc import ReaderServiceStub
 from millstream_server.broker.forwarding.peers import Peers
-from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, ask_each
+from millstream_server.cluster.fan_out import TIMEOUT_S, ask_each
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, Access, Operation
 from millstream_server.runtime.rpc.forwarding import forward
 
@@ -29,7 +29,7 @@ async def collect_readers(
 
     async def ask(node: NodeState) -> reader_pb.GetReadersResponse:
         method = ReaderServiceStub(peers.channel(image, node.node_id)).GetReaders
-        return await forward(method, request, None, TIMEOUT_S, if_unimplemented=TOO_OLD)
+        return await forward(method, request, None, TIMEOUT_S)
 
     owner_ids = {lease.owner_id for lease in image.shards}
     # Without shards, the first group may have just been created through another node.

@@ -44,8 +44,7 @@ def was_not_sent(error: ServiceError) -> bool:
 
 
 def add_advice(results: Iterable[Any]) -> None:
-    """Set the retry advice of every failed partial result. The node that responds to the client
-    does this, because the result may come from an older node, which does not set it."""
+    """Set the retry advice of every failed partial result."""
     for result in results:
         if result.error and not result.retry:
             result.retry = Reason.of_number(result.error).retry
@@ -120,15 +119,14 @@ def error_of(call_error: grpc.RpcError, *, with_address: bool = False) -> Servic
 
 def _error_of_info(info: error_details_pb2.ErrorInfo, message: str) -> ServiceError:
     metadata = dict(info.metadata)
-    # Older nodes set "indeterminate" only if it differs from the default of the reason.
-    is_explicit = metadata.pop("retry", None) is not None
+    metadata.pop("retry", None)
     indeterminate = metadata.pop("indeterminate", "") == "true"
     delay = metadata.pop("retry_after_ms", "")
     return ServiceError(
         Reason(info.reason),
         message,
         metadata,
-        indeterminate=True if indeterminate else False if is_explicit else None,
+        indeterminate=indeterminate,
         retry_after_ms=int(delay) if delay.isdecimal() and len(delay) < 10 else 0,
     )
 

@@ -68,17 +68,10 @@ async def forward[Response](
     request: Any,
     caller: Caller | None,
     timeout_s: float,
-    *,
-    if_unimplemented: str = "",
 ) -> Response:
-    """Call a unary method of another node on behalf of ``caller``. Raises ServiceError. If the node
-    lacks the method, the error is UNSUPPORTED with the message ``if_unimplemented``, if given."""
+    """Call a unary method of another node on behalf of ``caller``. Raises ServiceError."""
     try:
         return await method(request, **call_options(caller, timeout_s))
     except grpc.RpcError as error:
-        # A node that has the method uses this status too, but gives its own reason.
-        is_unimplemented = error.code() is grpc.StatusCode.UNIMPLEMENTED
-        if if_unimplemented and is_unimplemented and error_of(error).reason != Reason.UNSUPPORTED:
-            raise ServiceError(Reason.UNSUPPORTED, if_unimplemented) from None
         is_inside = caller is not None and not caller.listener.name
         raise error_of(error, with_address=is_inside) from None

@@ -27,7 +27,6 @@ from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_and_tr
 from millstream_server.runtime.rpc.gate import CallGate, CallThrottle, CheckedStream
 from millstream_server.runtime.rpc.gathering import Gathering
 from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
-from millstream_server.runtime.rpc.older_nodes import forwarded_without_client
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.requests import BuiltRequest, parser_of
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
@@ -187,7 +186,6 @@ class _MethodWrapper:
         self.is_open = not row.needs_login
         self._reads_stream: bool = method.client_streaming
         self._writes_stream: bool = method.server_streaming
-        self._has_forwarded_field = "forwarded" in method.input_type.fields_by_name
         self._response_type: Any = message_factory.GetMessageClass(method.output_type)
 
     def method_handler(self, callers: Callers) -> grpc.RpcMethodHandler[Any, Any]:
@@ -285,8 +283,6 @@ class _MethodWrapper:
                 caller = await throttle.admit(caller, row, context, size)
             if not self._reads_stream:
                 request = self._parsed(data, caller)
-                if self._has_forwarded_field and request.forwarded and not caller.forwarded:
-                    caller = forwarded_without_client(caller)
             if gate is not None and caller.forwarded and not self._nodes_only:
                 caller = await gate.admit(caller, row, context)
             access = caller.access

@@ -10,7 +10,6 @@ from contextlib import suppress
 from msgspec import Struct
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
@@ -49,7 +48,7 @@ class SchemaStore:
         self._confirm = confirm
         self._authorizer = authorizer
         self._plane = authorizer.plane
-        self._writes = OptimisticWrites(self._plane, "schemas", SCHEMAS_VERSION)
+        self._writes = OptimisticWrites(self._plane)
         self._index = IndexedRegistry(SchemaRegistry())
 
     def view(self, caller: Caller, *, is_current: bool = True) -> SchemaView:

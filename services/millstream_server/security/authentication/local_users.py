@@ -11,7 +11,6 @@ from collections.abc import Mapping
 import structlog
 
 from millstream_metadata.local_names import local_users, users_with_acls
-from millstream_metadata.metadata_version import SINGLE_SIGN_ON_VERSION
 from millstream_metadata.security.principals import principal_text
 from millstream_metadata.security_state import Acl, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
@@ -69,7 +68,7 @@ class LocalUsers:
         """Store the name in a client's certificate if ACLs name it, in the background. The cluster
         has no other list of these users."""
         image = self._plane.image
-        if not self._config.single_sign_on or image.metadata_version < SINGLE_SIGN_ON_VERSION:
+        if not self._config.single_sign_on:
             return
         if user in image.security.local_names or user in self._storing:
             return

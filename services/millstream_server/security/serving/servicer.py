@@ -8,11 +8,10 @@ from typing import Any
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import security_records as records
-from millstream_metadata.metadata_version import check_single_sign_on_allowed
 from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import allows
 from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, ClusterLogTopics
-from millstream_metadata.security.principals import GROUP_PREFIX, NO_GROUPS, principal_text
+from millstream_metadata.security.principals import NO_GROUPS, principal_text
 from millstream_metadata.security_state import USER_PREFIX, QuotaEntity, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
@@ -205,9 +204,6 @@ class SecurityServicer:
         """Add ACLs."""
         wanted = changes.valid_acls(request)
         existing = (await self.current_state()).acls
-        # The controller checks the version too, unless it still runs an older release.
-        if any(acl.principal.startswith(GROUP_PREFIX) for acl in wanted):
-            check_single_sign_on_allowed("ACLs for user groups", self._plane.image.metadata_version)
         created = [records.acl_message(acl) for acl in wanted if acl not in existing]
         if created:
             await self.commit(ChangeSecurity(acls=created), caller)

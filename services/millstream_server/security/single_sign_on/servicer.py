@@ -5,7 +5,6 @@ import secrets
 from typing import TYPE_CHECKING, Any
 
 from millstream.v1 import login_service_pb2 as pb
-from millstream_metadata.metadata_version import IDENTITY_VERSION, check_single_sign_on_allowed
 from millstream_metadata.security.principals import NO_GROUPS
 from millstream_metadata.security_state import ProviderAccount, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
@@ -140,7 +139,6 @@ class LoginServicer:
         authenticator.count_single_sign_on(caller)
         if not authenticator.is_private(caller):
             raise authenticator.failure(caller, "sso", "", NEEDS_TLS)
-        check_single_sign_on_allowed("logins at a provider", self._plane.image.metadata_version)
         return provider
 
     def _check_name(self, state: SecurityState, account: ProviderAccount) -> None:
@@ -182,8 +180,7 @@ class LoginServicer:
             change.MergeFrom(
                 confirmation(state, name, groups, None, now_ms, groups_ms, reached_ms=reached_ms)
             )
-        if self._plane.image.metadata_version >= IDENTITY_VERSION:
-            change.MergeFrom(binding(state, account))
+        change.MergeFrom(binding(state, account))
         # The row has no audit, because anyone could fill the log with failed calls.
         caller = caller.logged_in(Login(user, "sso", display_name=account.display_name))
         details = {"token_id": token_id, "subject": account.subject}

@@ -29,7 +29,7 @@ from tests.fakes.mixed_log import (
     mixed_log,
 )
 from tests.fakes.reading import read
-from tests.releases import LAST_VERSION, RELEASES
+from tests.releases import LAST_RELEASE
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -152,9 +152,8 @@ def test_waiting_readers_continue_when_the_transaction_ends(cluster, channel, ka
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", LAST_VERSION])
-def test_a_released_sdk_skips_markers_and_aborted_records(cluster, tmp_path, version):
-    command = [*python(unpack_release(tmp_path, RELEASES[version])), "-c", RELEASED_CONSUMER]
+def test_a_released_sdk_skips_markers_and_aborted_records(cluster, tmp_path):
+    command = [*python(unpack_release(tmp_path, LAST_RELEASE)), "-c", RELEASED_CONSUMER]
     printed = subprocess.check_output([*command, cluster.bootstrap_servers], timeout=LIMIT_S)
     assert json.loads(printed) == [LAST_STABLE_OFFSET, [*STABLE, 6]]
 

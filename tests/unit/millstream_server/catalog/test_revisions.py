@@ -11,7 +11,6 @@ from millstream import (
     Admin,
     InvalidRequestError,
     ResourceAlreadyExistsError,
-    UnsupportedError,
     VersionConflictError,
 )
 from millstream.testing import Cluster
@@ -19,7 +18,6 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.main import main
 from tests.catalog_kinds import KINDS
 from tests.compatibility.stored_revisions import check_revisions, store_revisions
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 every_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
@@ -156,25 +154,20 @@ def test_a_command_keeps_a_change_that_was_made_while_it_ran(
     assert "second" in repr(kind.read(admin, name))
 
 
-def test_items_get_revisions_with_the_upgrade_and_keep_them_after_a_restart(tmp_path):
+def test_items_keep_their_revisions_after_a_restart(tmp_path):
     @contextmanager
-    def started(version):
+    def started():
         with (
-            Cluster(folder=tmp_path, metadata_version_max=version) as cluster,
+            Cluster(folder=tmp_path) as cluster,
             Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
         ):
-            wait_until(lambda: admin.describe_quorum().metadata_version == version)
             yield cluster.bootstrap_servers, admin
 
-    with started(15) as (_, admin):
-        assert [noun for noun, kind in KINDS.items() if kind.put(admin, "a", "x")] == ["dashboard"]
-        with pytest.raises(UnsupportedError, match="revisions need metadata version 16"):
-            admin.delete_policy("a", revision=1)
     stored = {}
-    with started(16) as (address, admin):
+    with started() as (address, admin):
         for kind in KINDS.values():
-            first = kind.read(admin, "a").revision
+            first = kind.put(admin, "a", "x")
             assert kind.put(admin, "a", "y", first) > first > 0
         store_revisions(address, stored)
-    with started(16) as (address, _):
+    with started() as (address, _):
         check_revisions(address, stored["revisions"])

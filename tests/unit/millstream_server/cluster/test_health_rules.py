@@ -65,7 +65,6 @@ def test_each_failure_has_a_code_and_a_severity(facts, code, severity):
     [
         ({"voter_ids": [2]}, "NOT_A_VOTER"),
         ({"voter_ids": [1, 2]}, "TWO_VOTERS"),
-        ({"overdue_broker_ids": [1]}, "RETENTION_AWAITS_UPGRADE"),
         ({"retention": [("log.retention.ms", 90, {1: 7, 2: 7})]}, "RETENTION_UNCONFIRMED"),
         ({"retention": [("log.retention.ms", 90, {1: 7, 2: 90})]}, "RETENTION_MISMATCH"),
     ],

@@ -3,7 +3,6 @@
 import re
 
 import pytest
-import re2
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -43,24 +42,10 @@ def test_matches_what_python_matches(pieces: list[str], name: str) -> None:
         (r"\A(?P<name>\pL+)\b-\x41\z", "logs-A", True),
         ("a{101}", "a" * 101, True),
         ("|".join(f"topic-{number}" for number in range(500)), "topic-499", True),
-        # Version 0.2.0 accepted these, and RE2 alone rejects them or reads them differently.
-        ("a{02}", "aa", True),
-        ("a{01,002}", "aaa", False),
-        (r"a\€?", "a", True),
-        ("(a|b{40}){1,30}", "a" + "b" * 40, True),
-        ("(a|b{40}){1,30}", "a" * 31, False),
-        ("[[:x:]+]?", "xx", True),
     ],
 )
 def test_examples(pattern: str, name: str, expected: bool) -> None:
     assert TopicPattern(pattern).matches(name) is expected
-
-
-def test_re2_alone_misreads_or_rejects_patterns_of_version_0_2() -> None:
-    assert re2.fullmatch("a{02}", "aa") is None
-    for pattern in (r"a\€?", "(a|b{40}){1,30}", "[[:x:]+]?"):
-        with pytest.raises(re2.error):
-            re2.compile(pattern)
 
 
 @pytest.mark.parametrize(
@@ -85,17 +70,31 @@ def test_patterns_that_hang_a_backtracking_engine_are_fast() -> None:
     assert not TopicPattern("a*" * 40 + "b").matches("a" * 249)
 
 
+def loaded(**stored: str) -> str:
+    """Return the pattern of a stored member, which must not change when it is stored again."""
+    key, _ = encode_record(MemberMetadataRecord("g", "m", MemberMetadata()))
+    record = decode_record(key, MemberMetadataValue(**stored).SerializeToString())
+    assert decode_record(*encode_record(record)) == record
+    return record.value.topic_pattern
+
+
+@pytest.mark.parametrize("field", ["topic_pattern", "re2_topic_pattern"])
+@pytest.mark.parametrize("pattern", ["", r"^logs-(?:eu|us)\.[\w-]{2}$", "(?i)a", "x" * 257])
+def test_a_stored_pattern_that_re2_reads_correctly_keeps_its_spelling(field, pattern):
+    assert loaded(**{field: pattern}) == pattern
+
+
 @pytest.mark.parametrize(
-    ("pattern", "known_to_0_2"),
+    ("field", "pattern", "name", "expected"),
     [
-        (r"^logs-(?:eu|us)\.[\w-]{1,20}$", True),
-        *((one, False) for one in ("(?i)a", r"\bx", "a{101}", "a{", "^*", "x" * 257)),
-        ("(" * 20 + "a" + ")" * 20, False),
-        ("(ab){0,100}" * 7, False),
+        ("topic_pattern", "a{02}", "aa", True),
+        ("topic_pattern", "a{01,002}", "aaa", False),
+        ("topic_pattern", r"a\€?", "a", True),
+        ("re2_topic_pattern", r"a\€?", "a", True),
+        ("topic_pattern", "(a|b{40}){1,30}", "a" + "b" * 40, True),
+        ("topic_pattern", "(a|b{40}){1,30}", "a" * 31, False),
+        ("topic_pattern", "[[:x:]+]?", "xx", True),
     ],
 )
-def test_an_older_coordinator_reads_only_patterns_that_it_can_parse(pattern, known_to_0_2):
-    record = MemberMetadataRecord("g", "m", MemberMetadata(topic_pattern=pattern))
-    key, value = encode_record(record)
-    assert decode_record(key, value) == record
-    assert MemberMetadataValue.FromString(value).topic_pattern == (pattern if known_to_0_2 else "")
+def test_a_pattern_in_the_syntax_of_release_0_2_keeps_its_meaning(field, pattern, name, expected):
+    assert TopicPattern(loaded(**{field: pattern})).matches(name) is expected

@@ -230,17 +230,6 @@ async def test_a_client_cannot_pose_as_another_caller(port: Port, name: str) -> 
     assert caller.address.startswith("ipv4:127.0.0.1:")
 
 
-async def test_a_call_forwarded_by_version_0_2_does_not_get_the_principal_of_the_node(
-    port: Port,
-) -> None:
-    async with port.channel(node_name(CLUSTER, 2)) as channel:
-        for forwarded in (True, False):
-            request = broker.PublishRequest(forwarded=forwarded).SerializeToString()
-            await channel.unary_unary(PUBLISH)(request, timeout=10)
-    seen = [(caller.principal, caller.forwarded) for caller in port.callers]
-    assert seen == [("", True), (node_name(CLUSTER, 2), False)]
-
-
 INTERNAL_METHOD = next(
     method
     for service in services_of(millstream_protocol.v1)

@@ -5,15 +5,13 @@ from unittest.mock import Mock
 import pytest
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.decisions.version import check_proposable
-from millstream_metadata.metadata_version import IDENTITY_VERSION
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.aliases import Aliases
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security_records import ITEMS_MAX, changed, snapshot_of
 from millstream_metadata.security_state import ProviderAccount, SecurityState
 from millstream_protocol.errors import ServiceError
-from millstream_protocol.v1.metadata_command_pb2 import AlertOwner, ChangeSecurity, MetadataCommand
+from millstream_protocol.v1.metadata_command_pb2 import AlertOwner, ChangeSecurity
 from millstream_server.alerts.owners import owner_caller
 from millstream_server.security.authentication.bindings import JwtBindings, binding_conflict
 from millstream_server.security.authentication.jwt.claims import subjects_of
@@ -106,13 +104,6 @@ def test_a_released_name_has_no_groups():
 def test_a_jwt_with_a_permanent_name_may_have_a_pairwise_subject():
     subjects = subjects_of({"oid": "ann", "sub": "pairwise"}, Mock(principal_claim="oid"))
     assert JwtBindings("issuer").conflict(STATE, "ann", subjects) == ""
-
-
-def test_the_controller_stores_no_binding_that_an_older_node_would_drop():
-    commands = [MetadataCommand(change_security=snapshot_of(STATE))]
-    check_proposable(Mock(metadata_version=IDENTITY_VERSION), commands, [])
-    with pytest.raises(ServiceError, match="binding a user name"):
-        check_proposable(Mock(metadata_version=IDENTITY_VERSION - 1), commands, [])
 
 
 def test_at_the_limit_on_bound_names_only_new_names_are_rejected():

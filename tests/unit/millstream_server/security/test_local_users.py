@@ -6,7 +6,6 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import SINGLE_SIGN_ON_VERSION
 from millstream_metadata.security_records import changed, snapshot_of
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import ServiceError
@@ -26,7 +25,7 @@ class Node:
 
     def __init__(self, **settings):
         state = changed(SecurityState(), ChangeSecurity(acls=[ACL]))
-        self.image = Mock(security=state, metadata_version=SINGLE_SIGN_ON_VERSION)
+        self.image = Mock(security=state)
         self.plane = AsyncMock(image=self.image)
         self.plane.execute.side_effect = self._execute
         config = SecurityConfig(**settings)

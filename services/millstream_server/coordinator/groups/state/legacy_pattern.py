@@ -1,4 +1,4 @@
-"""The topic patterns that versions up to 0.2.0 accepted with their own parser.
+"""Converts the stored topic patterns that releases up to 0.2.0 accepted with their own parser.
 
 Their syntax is nearly a subset of RE2's. These are the exceptions, which keep their meaning:
 
@@ -9,10 +9,11 @@ Their syntax is nearly a subset of RE2's. These are the exceptions, which keep t
 """
 
 import re
-from collections.abc import Iterator
 from functools import lru_cache
 
 from msgspec import Struct
+
+from millstream_server.coordinator.groups.state.topic_pattern import PatternError, TopicPattern
 
 # The limits of those versions.
 _CHARACTERS_MAX = 256
@@ -29,6 +30,7 @@ _TOKEN = re.compile(
     | (?P<atom>{_ESCAPE} | \[\^?+(?:{_ESCAPE}|[^\\])(?:{_ESCAPE}|[^\]\\])*\] | [^\[\\{{])""",
     re.VERBOSE,
 )
+_PADDED_COUNT = re.compile(r"[{,]0[0-9]")
 _SIGNS = {"*": (0, None), "+": (1, None), "?": (0, 1)}
 
 
@@ -42,26 +44,29 @@ class _PatternPart(Struct):
     states: int = 0
 
 
-def in_re2_syntax(pattern: str) -> Iterator[str]:
-    """Yield spellings of a pattern for RE2. The first spelling that RE2 accepts has the right
-    meaning."""
+@lru_cache(maxsize=128)
+def in_re2_syntax(pattern: str, *, has_padded_counts: bool) -> str:
+    """Return a stored pattern unchanged if RE2 reads it correctly, or else a spelling that it does.
+    Pass ``has_padded_counts`` if the pattern was stored when ``a{02}`` was a count."""
+    is_misread = has_padded_counts and _PADDED_COUNT.search(pattern)
+    if not pattern or len(pattern) > _CHARACTERS_MAX or (not is_misread and _is_valid(pattern)):
+        return pattern
     parsed = _parse(pattern)
-    yield from (pattern,) if parsed is None else (parsed.text, parsed.expanded)
+    spellings = () if parsed is None else (parsed.text, parsed.expanded)
+    return next(filter(_is_valid, spellings), pattern)
 
 
-def is_legacy_pattern(pattern: str) -> bool:
-    """True if version 0.2.0 is certain to accept this valid pattern."""
-    return pattern.isascii() and _parse(pattern) is not None
+def _is_valid(pattern: str) -> bool:
+    try:
+        TopicPattern(pattern)
+    except PatternError:
+        return False
+    return True
 
 
 def _parse(pattern: str) -> _PatternPart | None:
-    """Return None if versions up to 0.2.0 rejected the pattern. RE2 checks the ranges in
+    """Return None if releases up to 0.2.0 rejected the pattern. RE2 checks the ranges in
     classes."""
-    return _parse_short(pattern) if len(pattern) <= _CHARACTERS_MAX else None
-
-
-@lru_cache(maxsize=128)
-def _parse_short(pattern: str) -> _PatternPart | None:
     # The parts parsed so far, for each open group.
     groups: list[list[_PatternPart]] = [[]]
     at, repeatable = 0, False

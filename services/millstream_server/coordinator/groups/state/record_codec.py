@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from google.protobuf.message import DecodeError
 
 from millstream_protocol.v1 import group_record_pb2 as pb
-from millstream_server.coordinator.groups.state.legacy_pattern import is_legacy_pattern
+from millstream_server.coordinator.groups.state.legacy_pattern import in_re2_syntax
 from millstream_server.coordinator.groups.state.records import (
     ClassicAssignmentRecord,
     ClassicGroup,
@@ -209,15 +209,13 @@ def _decode_classic_member(data: bytes) -> ClassicMember:
 
 
 def _encode_member(value: MemberMetadata) -> pb.MemberMetadataValue:
-    legacy = is_legacy_pattern(value.topic_pattern)
     return pb.MemberMetadataValue(
         instance_id=value.instance_id,
         client_id=value.client_id,
         client_host=value.client_host,
         rack=value.rack,
         topics=value.topics,
-        topic_pattern=value.topic_pattern if legacy else "",
-        re2_topic_pattern="" if legacy else value.topic_pattern,
+        re2_topic_pattern=value.topic_pattern,
         assignor=value.assignor,
         session_timeout_ms=value.session_timeout_ms,
         rebalance_timeout_ms=value.rebalance_timeout_ms,
@@ -231,7 +229,10 @@ def _decode_member(value: pb.MemberMetadataValue) -> MemberMetadata:
         value.client_host,
         value.rack,
         tuple(value.topics),
-        value.re2_topic_pattern or value.topic_pattern,
+        in_re2_syntax(
+            value.re2_topic_pattern or value.topic_pattern,
+            has_padded_counts=bool(value.topic_pattern),
+        ),
         value.assignor,
         value.session_timeout_ms,
         value.rebalance_timeout_ms,

@@ -8,8 +8,6 @@ from typing import Any
 
 import re2  # type: ignore[import-untyped]
 
-from millstream_server.coordinator.groups.state.legacy_pattern import in_re2_syntax
-
 
 class PatternError(ValueError):
     """The pattern is malformed or too large."""
@@ -30,10 +28,8 @@ def _compile(pattern: str) -> Any:
     options = re2.Options()
     options.log_errors = False
     options.never_capture = True
-    problem = ""
-    for spelling in in_re2_syntax(pattern):
-        try:
-            return re2.compile(spelling.encode(), options)
-        except re2.error as error:
-            problem = problem or error.args[0].decode(errors="replace")
-    raise PatternError(f"not a valid RE2 expression: {problem}")
+    try:
+        return re2.compile(pattern.encode(), options)
+    except re2.error as error:
+        problem = error.args[0].decode(errors="replace")
+        raise PatternError(f"not a valid RE2 expression: {problem}") from None

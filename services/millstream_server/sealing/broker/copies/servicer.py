@@ -8,7 +8,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import sealed_copy_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.unsealed import copyable_segment, is_sealing
+from millstream_server.broker.replicas.unsealed import copyable_segment
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import Lane
 from millstream_server.broker.resources.jobs import run_job
@@ -37,7 +37,7 @@ class SealedCopyServicer:
         context = self._context
         offset = request.place.offset
         response = pb.FindSealedSegmentResponse(
-            is_sealing=is_sealing(context, replica)
+            is_sealing=replica.settings.sealing
             and not context.sealing.backlog.stuck_reason
             and offset >= replica.log.segments.all[0].base_offset
         )

@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import batch_of, produce_request, with_config
 from tests.fakes.older_leaders import send_only_batches
@@ -40,11 +39,6 @@ class LargeDisk(SystemFiles):
 
     def disk_usage(self, path):
         return 10**12, self.free_bytes
-
-
-@pytest.fixture(autouse=True)
-def allow_sealing(metadata):
-    metadata.image = replace(metadata.image, metadata_version=SEALING_VERSION)
 
 
 async def write(node, topic="logs", count=60):

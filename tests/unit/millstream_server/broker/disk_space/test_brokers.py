@@ -3,11 +3,9 @@
 from functools import partial
 
 import pytest
-from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.disk_service_pb2 import DeleteOldestRequest
 from millstream_server.broker.disk_space.servicer import DiskServicer
@@ -159,7 +157,6 @@ async def test_a_leader_checks_a_request_to_delete_records(
 
 
 async def test_the_limit_deletes_nothing_if_sealing_frees_enough(start_broker, metadata):
-    metadata.image = replace(metadata.image, metadata_version=SEALING_VERSION)
     node = await start_broker(config=config(disk_bytes_max=MB, seal_ms=100))
     await create(node, "logs")
     assert not await write(node, "logs", 5, size=900_000)

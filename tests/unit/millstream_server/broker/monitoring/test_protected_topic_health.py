@@ -36,12 +36,12 @@ def backlog(*names, age_ms=DAY_MS, configs=PROTECTED):
     return pb.ListQueuesResponse(queues=[queue]), dict.fromkeys(names, facts)
 
 
-def image_with(topics, metadata_version=16):
+def image_with(topics):
     metadata = FakeMetadata()
     for name, configs in {OFFSETS_TOPIC: {}, SHARE_GROUPS_TOPIC: {}, **topics}.items():
         metadata.create_topic(name, [1], configs)
     metadata.put_topic(replace(metadata.image.topic(SHARE_GROUPS_TOPIC), internal=True))
-    return replace(metadata.image, metadata_version=metadata_version)
+    return metadata.image
 
 
 def test_a_job_that_retains_a_tenth_of_a_brokers_space_is_named():
@@ -105,10 +105,6 @@ def test_each_topic_of_celery_without_protection_gets_its_command():
         "shop.emails --set retention.queues=audit,shop`",
         "shop.emails.failed --set retention.dead.letter.queues=shop`",
     ]
-
-
-def test_no_command_is_named_while_the_cluster_would_reject_it():
-    assert commands(image_with(CELERY_TOPICS, 15)) == []
 
 
 @pytest.mark.parametrize("name", ["shop", "audit", "senders", "jobs", "gone"])

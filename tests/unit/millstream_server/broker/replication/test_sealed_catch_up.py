@@ -240,7 +240,7 @@ async def test_a_copy_does_not_wait_for_a_rewrite_of_the_log(source, target, met
     assert copies(target, "copied") == 3
 
 
-async def test_a_follower_of_an_older_version_receives_batches(source, metadata):
+async def test_a_follower_that_asks_for_no_sealed_segments_receives_batches(source, metadata):
     metadata.register(2, port=source.port)
     assign(metadata)
     async with ScriptedFollower(source.channel) as follower:

@@ -4,7 +4,6 @@ import asyncio
 
 import grpc
 import pytest
-from msgspec.structs import replace
 
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream.v1 import broker_service_pb2 as pb
@@ -148,13 +147,6 @@ async def test_a_broker_stops_while_a_join_is_in_flight(broker, joins):
     await until(lambda: bool(joins.requests))
     await broker.stop()
     assert broker.replica("logs").log.end_offset == 0
-
-
-async def test_transactions_wait_for_the_metadata_version(broker, metadata, joins):
-    metadata.change(replace(metadata.image, metadata_version=4))
-    topic_id = await broker.lead("logs")
-    assert await produce(broker, in_transaction(topic_id)) == [Reason.UNSUPPORTED]
-    assert not joins.requests
 
 
 @pytest.mark.parametrize(

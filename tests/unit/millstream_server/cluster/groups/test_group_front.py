@@ -8,7 +8,6 @@ import grpc
 import pytest
 from msgspec.structs import replace
 
-from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
 from millstream_protocol.errors import ServiceError
@@ -203,27 +202,6 @@ async def test_a_forwarded_client_address_is_believed_only_from_nodes(
         described = await coordinator.ask("DescribeGroup", pb.DescribeGroupRequest(group_id="g"))
         assert described.members[0].client_host == host
         call.cancel()
-
-
-class OlderCoordinator:
-    """An older version that ignores a field and so finds no offset to reset."""
-
-    def serves(self, group_id: str) -> bool:
-        return True
-
-    async def answer(self, method: str, request: Any, access) -> pb.ResetOffsetsResponse:
-        return pb.ResetOffsetsResponse()
-
-    async def session(self, first: Any, caller: Caller, stream: Any) -> None:
-        raise NotImplementedError
-
-
-async def test_a_reset_that_an_older_coordinator_does_not_support_is_refused(
-    cluster: CoordinatorCluster, broker: Broker
-) -> None:
-    async with CoordinatorNode(cluster, local=OlderCoordinator()):
-        request = pb.ResetOffsetsRequest(group_id="g", to=broker_pb.Position(earliest=True))
-        assert (await reason_of(broker.stub.ResetOffsets(request))).reason == "UNSUPPORTED"
 
 
 async def test_forwarded_members_are_limited_before_they_join(

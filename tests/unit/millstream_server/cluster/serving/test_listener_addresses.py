@@ -8,7 +8,7 @@ import grpc
 import pytest
 from kio.schema.errors import ErrorCode
 
-from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer, TopicPartition
+from millstream import Admin, Consumer, MillstreamError, Producer, TopicPartition
 from millstream.testing import Cluster
 from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
@@ -197,25 +197,6 @@ def test_the_health_check_names_the_nodes_that_lack_a_listener_inside_and_outsid
 
         wait_until(lambda: is_reported(cluster.bootstrap_servers))
         wait_until(lambda: is_reported(outside))
-
-
-def test_below_metadata_version_4_a_named_listener_reports_why_it_does_not_work():
-    with (
-        Cluster(listeners=TWO, kafka_listener=TWO, metadata_version_max=3) as cluster,
-        grpc.insecure_channel(cluster.bootstrap_servers_of("EXTERNAL")) as channel,
-    ):
-        stub = Client(channel).metadata
-        error = error_from(lambda: next(stub.WatchCluster(metadata.WatchClusterRequest())))
-        assert "the listener EXTERNAL needs metadata version 4" in error.message
-        (node,) = stub.DescribeCluster(metadata.DescribeClusterRequest()).nodes
-        assert node.host.endswith(".invalid")
-        with (
-            KafkaAdmin(cluster.kafka_bootstrap_of("EXTERNAL")) as kafka,
-            pytest.raises(ConnectionError),
-        ):
-            kafka.ask("metadata", topics=[])
-        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
-            admin.create_topics([NewTopic("unaffected")])
 
 
 @pytest.mark.parametrize(

@@ -15,28 +15,26 @@ from tests.fakes.metadata_images import after, fence, image_with
 OWN = (NamedListener("EXTERNAL", "one", 1, "one", 2),)
 
 
-def image_of(version, **listeners):
+def image_of(**listeners):
     image = image_with(1, 2)
     nodes = {
         node_id: replace(node, listeners=listeners.get(f"node{node_id}", ()))
         for node_id, node in image.nodes.items()
     }
-    return replace(image, metadata_version=version, nodes=nodes)
+    return replace(image, nodes=nodes)
 
 
 def test_a_gap_names_the_node_and_the_settings_that_lack_the_listener():
     def problems(image):
         return [gap.problem for gap in find_gaps(image, OWN)]
 
-    lacking = image_of(4, node1=OWN)
+    lacking = image_of(node1=OWN)
     (problem,) = problems(lacking)
     assert "node 2 lacks the listener: add EXTERNAL to its listeners and kafka.listener" in problem
-    (problem,) = problems(image_of(4, node1=OWN, node2=(NamedListener("EXTERNAL", "two", 1),)))
+    (problem,) = problems(image_of(node1=OWN, node2=(NamedListener("EXTERNAL", "two", 1),)))
     assert "to its kafka.listener," in problem
     assert problems(after(lacking, fence(lacking, 2))) == []
-    assert problems(image_of(4, node1=OWN, node2=OWN)) == []
-    (problem,) = problems(image_of(3))
-    assert "needs metadata version 4, but the cluster is at version 3" in problem
+    assert problems(image_of(node1=OWN, node2=OWN)) == []
 
 
 async def test_a_gap_is_logged_once_and_only_if_it_lasts():
@@ -49,10 +47,9 @@ async def test_a_gap_is_logged_once_and_only_if_it_lasts():
         note(delta_between(previous, image))
 
     with capture_logs() as lines:
-        change_to(image_of(1))
-        change_to(image_of(4, node1=OWN))
+        change_to(image_of(node1=OWN))
         await waiting.until(lambda: bool(lines))
-        change_to(image_of(4, node1=OWN))
+        change_to(image_of(node1=OWN))
         await asyncio.sleep(0.01)
     warnings.stop()
     assert [line["problem"][:12] for line in lines] == ["node 2 lacks"]

@@ -177,10 +177,7 @@ def test_a_topic_that_is_deleted_by_name_and_by_id_is_deleted_once(admin):
     assert [one.error_code.name for one in results] == ["none", "unknown_topic_id", "none"]
 
 
-@pytest.mark.parametrize(("version", "entries"), [(16, 5), (17, 1)])
-def test_a_request_is_one_change_of_the_metadata_if_all_nodes_support_that(
-    version, entries, monkeypatch
-):
+def test_a_request_is_one_change_of_the_metadata(monkeypatch):
     committed, commit = [], Controller.commit
 
     async def counting(self, commands, **options):
@@ -190,7 +187,7 @@ def test_a_request_is_one_change_of_the_metadata_if_all_nodes_support_that(
     names = list("abcde")
     grown = [{"name": name, "count": 3, "assignments": None} for name in names]
     with (
-        Cluster(config={"metadata.version.max": version}) as cluster,
+        Cluster() as cluster,
         KafkaAdmin(cluster.kafka_bootstrap) as admin,
     ):
         monkeypatch.setattr(Controller, "commit", counting)
@@ -201,4 +198,4 @@ def test_a_request_is_one_change_of_the_metadata_if_all_nodes_support_that(
         ]
     assert [(one.name, one.error_code) for one in results] == [(name, 0) for name in names * 3]
     for kind in ("add_topic", "add_partitions", "remove_topic"):
-        assert committed.count(kind) == entries
+        assert committed.count(kind) == 1

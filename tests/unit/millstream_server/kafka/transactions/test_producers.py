@@ -108,13 +108,3 @@ def test_only_a_transactional_producer_creates_the_internal_topic():
         assert client.create("__transaction_state").error_code == ErrorCode.invalid_topic_exception
         client.start()
         assert client.topic("__transaction_state").is_internal
-
-
-def test_an_older_metadata_version_is_a_final_error():
-    with (
-        Cluster(metadata_version_max=4) as cluster,
-        KafkaTransactions(cluster.kafka_bootstrap, "t") as client,
-    ):
-        found = client.find()
-        assert found.error_code == client.init() == ErrorCode.transactional_id_authorization_failed
-        assert "transactions need metadata version 5" in found.error_message

@@ -13,7 +13,6 @@ from millstream.v1 import transaction_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
-from millstream_server.coordinator.transactions import calls
 from millstream_server.kafka.transactions.local_coordinator import LocalCoordinator
 from tests.fakes.frozen import frozen
 from tests.fakes.kafka_admin import KafkaAdmin
@@ -112,15 +111,3 @@ def test_a_forced_abort_does_not_hit_the_next_transaction(client, at_broker, mon
     monkeypatch.setattr(TransactionCoordinators, "list", list_slowly)
     assert at_broker.write_marker(*LOGS) == ErrorCode.invalid_txn_state
     assert not client.end(commit=True)
-
-
-def test_a_forced_abort_works_with_a_coordinator_of_an_older_release(
-    client, at_broker, monkeypatch
-):
-    async def unknown(*_):
-        raise ServiceError(Reason.UNSUPPORTED, "no such method")
-
-    client.add(LOGS)
-    monkeypatch.setitem(calls._METHODS, "AbortListed", unknown)
-    assert not at_broker.write_marker(*LOGS)
-    assert client.end(commit=True) == ErrorCode.invalid_producer_epoch

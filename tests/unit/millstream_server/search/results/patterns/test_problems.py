@@ -10,7 +10,6 @@ from msgspec.structs import astuple
 
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
-from millstream_metadata.metadata_version import SCHEMAS_VERSION
 from millstream_server.dashboards.overview import overview
 from millstream_server.logs.fields.traces.ids import TRACE_ID_NAMES
 from millstream_server.sealing.columns import derived_blocks
@@ -174,7 +173,7 @@ async def test_a_failure_in_a_chain_of_services_is_one_problem_of_its_origin(cas
 
 
 async def test_the_overview_lists_an_exception_without_a_level():
-    [panel] = (each for each in overview(SCHEMAS_VERSION).panels if each.problems)
+    [panel] = (each for each in overview().panels if each.problems)
     lines = [error(PAY, level=None), error("Paid", level=None), error(SHARE, level="warn")]
     assert figures(await listed(MemoryCluster(logs=[lines]), panel.query)) == {PAY: (1, 1, {})}
 
