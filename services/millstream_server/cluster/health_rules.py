@@ -11,7 +11,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream.shared.units.formats import format_duration
-from millstream.shared.wording import counted, format_size
+from millstream.shared.wording import counted, format_size, plural
 from millstream_metadata.partitions.redundancy import BrokerLayout
 
 _EXAMPLES_MAX = 3
@@ -477,7 +477,7 @@ def _check_corruption(
     if not offline:
         return []
     ids = tuple(sorted({node_id for partition in offline for node_id in partition.damaged_ids}))
-    state = f"corrupt on {'broker' if len(ids) == 1 else 'brokers'} {_listed(ids)}"
+    state = f"corrupt on {plural(len(ids), 'broker')} {_listed(ids)}"
     [found] = _check_partitions(
         FindingCode.CORRUPT_PARTITIONS, Severity.CRITICAL, state, offline, may_name
     )
@@ -516,19 +516,17 @@ def _check_retention(facts: ClusterFacts) -> list[Finding]:
         values = " or ".join(format_limit(setting, value) for value in sorted(set(lower.values())))
         remedy = f"{restore_advice(setting, applied)}, or"
         if higher_ids := sorted(configured.keys() - lower):
-            noun = "node" if len(higher_ids) == 1 else "nodes"
+            noun = plural(len(higher_ids), "node")
             remedy += f" lower it on {noun} {_listed(higher_ids)} too and"
-        detail = f" ({values} instead of {format_limit(setting, applied)}): {remedy}"
+        ids = tuple(sorted(lower))
+        text = (
+            f"{plural(len(ids), 'node')} {_listed(ids)} {plural(len(ids), 'has', 'have')} a lower "
+            f"default retention, which is not applied ({values} instead of "
+            f"{format_limit(setting, applied)}): {remedy} {CONFIRM_TO_DELETE}"
+        )
         code = FindingCode.RETENTION_MISMATCH if higher_ids else FindingCode.RETENTION_UNCONFIRMED
-        findings.append(_lower_retention(code, lower, detail))
+        findings.append(Finding(code, Severity.WARNING, text, ids))
     return findings
-
-
-def _lower_retention(code: FindingCode, node_ids: Collection[int], detail: str) -> Finding:
-    ids = tuple(sorted(node_ids))
-    subject = f"node {ids[0]} has" if len(ids) == 1 else f"nodes {_listed(ids)} have"
-    text = f"{subject} a lower default retention, which is not applied{detail} {CONFIRM_TO_DELETE}"
-    return Finding(code, Severity.WARNING, text, ids)
 
 
 def format_limit(setting: str, value: int) -> str:
@@ -590,7 +588,7 @@ def _check_partitions(
         for partition in partitions
         if may_name(partition.topic)
     )
-    count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
+    count = counted(len(partitions), "partition is", "partitions are")
     return [Finding(code, severity, f"{count} {state}{examples(named, len(partitions))}")]
 
 
@@ -606,7 +604,7 @@ def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[
         if len(partition.target_ids) < layout.factor
     )
     if topics := list(dict.fromkeys(short)):
-        count = "1 topic has" if len(topics) == 1 else f"{len(topics)} topics have"
+        count = counted(len(topics), "topic has", "topics have")
         named = examples(filter(may_name, topics), len(topics))
         text = f"{count} fewer than {layout.factor} replicas{named}"
         finding = Finding(FindingCode.LOW_REPLICATION_FACTOR, Severity.WARNING, text)
@@ -658,15 +656,15 @@ def examples(names: Iterable[str], total: int) -> str:
 def describe_ownerless_rules(count: int) -> str:
     """Say that alert rules from before security was turned on need an owner."""
     return (
-        f"{counted(count, 'alert rule')} {'has' if count == 1 else 'have'} no owner, and cannot "
+        f"{counted(count, 'alert rule has', 'alert rules have')} no owner, and cannot "
         "read the topics that ACLs protect: run `millstream alert adopt --all` as an administrator"
     )
 
 
 def nodes_are(node_ids: Collection[int], noun: str) -> str:
     """Return the start of a sentence, such as ``broker 2 is`` or ``brokers 2 and 3 are``."""
-    listed = _listed(sorted(node_ids))
-    return f"{noun} {listed} is" if len(node_ids) == 1 else f"{noun}s {listed} are"
+    count = len(node_ids)
+    return f"{plural(count, noun)} {_listed(sorted(node_ids))} {plural(count, 'is', 'are')}"
 
 
 def _listed(node_ids: Sequence[int]) -> str:

@@ -40,7 +40,6 @@ command:
 {{- $values := $root.Values -}}
 {{- $name := include "millstream.fullname" $root -}}
 {{- $fields := dict "POD_INDEX" "metadata.labels['apps.kubernetes.io/pod-index']" "POD_NAME" "metadata.name" "POD_NAMESPACE" "metadata.namespace" -}}
-{{- /* Images before 0.7.0 reject an unknown variable with two underscores, but ignore this one. */ -}}
 {{- $_ := set $fields "MILLSTREAM_STATEFULSET_REVISION" "metadata.labels['controller-revision-hash']" -}}
 {{- if and $values.external.enabled (not (include "millstream.externalHost" (list $root ""))) -}}
   {{- $_ := set $fields "HOST_IP" "status.hostIP" -}}

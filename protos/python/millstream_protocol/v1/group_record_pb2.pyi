@@ -584,7 +584,7 @@ class CurrentAssignmentValue(_message.Message):
     @_builtins.property
     def fenced(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionSet]:
         """The partitions whose offset was reset while the member held them. The member must release them, and cannot commit in them until
-        then. Written from metadata version 17 on.
+        then.
         """
 
     def __init__(
@@ -668,7 +668,7 @@ class CommittedPositionValue(_message.Message):
 
     @_builtins.property
     def reset(self) -> Global___PartitionReset:
-        """The `ResetPartition` that began this generation, if there is one. Written from metadata version 17 on."""
+        """The `ResetPartition` that began this generation, if there is one."""
 
     def __init__(
         self,

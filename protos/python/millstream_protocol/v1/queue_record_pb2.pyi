@@ -209,7 +209,7 @@ class ShareGroupValue(_message.Message):
     @_builtins.property
     def dead_letter_backlogs(self) -> _containers.MessageMap[_builtins.str, Global___DeadLetterBacklogValue]:
         """The dead letters that the group has written, by the name of their topic. An entry named `TOPIC/SOURCE` has no count, and says
-        how far those from one source topic were sent again. Millstream 0.5.0 keeps such entries, and ignores them.
+        how far those from one source topic were sent again.
         """
 
     def __init__(

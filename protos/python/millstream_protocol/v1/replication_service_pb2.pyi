@@ -206,7 +206,7 @@ class FollowerBegin(_message.Message):
     copies_sealed_from: _builtins.int
     """The follower copies the files of the sealed segments that begin at or above this offset. Unset: it needs their batches."""
     loss_epoch: _builtins.int
-    """Loss epoch of the follower's log. Unset: the follower runs release 0.6.0 or older, which has no loss epochs."""
+    """Loss epoch of the follower's log."""
     def __init__(
         self,
         *,

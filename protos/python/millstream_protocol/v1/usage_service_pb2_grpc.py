@@ -86,7 +86,7 @@ class UsageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetTransactionAges(self, request, context):
-        """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5.
+        """Returns the partitions that the broker leads and that have an open transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

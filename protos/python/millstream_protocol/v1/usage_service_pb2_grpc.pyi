@@ -38,7 +38,7 @@ class UsageServiceStub:
     GetReplicaUsage: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetReplicaUsageRequest, _usage_service_pb2.GetReplicaUsageResponse]
     """Returns the broker's replicas, and its share of the traffic of their topics."""
     GetTransactionAges: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]
-    """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+    """Returns the partitions that the broker leads and that have an open transaction."""
     GetMisplacedKeys: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetMisplacedKeysRequest, _usage_service_pb2.GetMisplacedKeysResponse]
     """Samples the newest keys of the partitions that the broker leads. Brokers before version 0.8.0 do not implement it."""
     GetExpiredRecords: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]
@@ -56,7 +56,7 @@ class UsageServiceAsyncStub(UsageServiceStub):
     GetReplicaUsage: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetReplicaUsageRequest, _usage_service_pb2.GetReplicaUsageResponse]  # type: ignore[assignment]
     """Returns the broker's replicas, and its share of the traffic of their topics."""
     GetTransactionAges: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]  # type: ignore[assignment]
-    """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+    """Returns the partitions that the broker leads and that have an open transaction."""
     GetMisplacedKeys: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetMisplacedKeysRequest, _usage_service_pb2.GetMisplacedKeysResponse]  # type: ignore[assignment]
     """Samples the newest keys of the partitions that the broker leads. Brokers before version 0.8.0 do not implement it."""
     GetExpiredRecords: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]  # type: ignore[assignment]
@@ -89,7 +89,7 @@ class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _usage_service_pb2.GetTransactionAgesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_usage_service_pb2.GetTransactionAgesResponse, _abc.Awaitable[_usage_service_pb2.GetTransactionAgesResponse]]:
-        """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+        """Returns the partitions that the broker leads and that have an open transaction."""
 
     @_abc_1.abstractmethod
     def GetMisplacedKeys(

@@ -73,7 +73,7 @@ class OutcomeSender:
                         transactional_id=shortened(name),
                         reason=str(error),
                     )
-            await asyncio.sleep(backoff.next_ms() / 1000)
+            await asyncio.sleep(backoff.next_s())
 
     async def _write_markers(self, outcome: pb.TransactionOutcome, left: set[Partition]) -> None:
         """Remove the partitions that have the marker from ``left``. Raises ServiceError if a

@@ -8,13 +8,13 @@ keeps the old certificate.
 
 import asyncio
 import ssl
-import time
 from collections.abc import Sequence
 
 import grpc
 import structlog
 from prometheus_client import CollectorRegistry, Gauge
 
+from millstream.shared.units.formats import format_timestamp
 from millstream_server.runtime.network.channels import ChannelOptions
 from millstream_server.runtime.network.tls import (
     ListenerTls,
@@ -78,7 +78,7 @@ class RenewedListenerTls:
             return
         self._refusal = ("", 0)
         self._use(tls)
-        ends = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(tls.expires_at_s))
+        ends = format_timestamp(round(tls.expires_at_s * 1000))
         _log.info(
             "renewed certificate in use", certificate=self._files.certificate, expires_at=ends
         )

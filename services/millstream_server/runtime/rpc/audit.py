@@ -12,6 +12,7 @@ from typing import Any, Self
 import structlog
 from msgspec import Struct
 
+from millstream.shared.wording import shortened
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import Resources, ResourceType
 from millstream_server.runtime.rpc.callers import Caller
@@ -28,7 +29,7 @@ _TEXT_MAX = 300
 
 def clipped(text: str) -> str:
     """Shorten a text, because a client may send megabytes in place of a name."""
-    return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}…"
+    return shortened(text, _TEXT_MAX)
 
 
 def listed(entries: Iterable[str]) -> list[str]:

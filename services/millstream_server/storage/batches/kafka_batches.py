@@ -161,7 +161,8 @@ def unwrap(run_data: bytes, log_append_time: bool) -> list[bytes | memoryview] |
 
 
 def _after_tag(data: bytes, position: int) -> tuple[int, int]:
-    """Return the start and end of the length-prefixed field whose tag is at ``position``."""
+    """Return the start and end of the length-prefixed field whose tag is at ``position``. It runs
+    twice for every fetched batch, so it decodes the varint inline."""
     if (low := data[position + 1]) >= 0x80 > (high := data[position + 2]):
         return position + 3, position + 3 + (low - 0x80) + high * 0x80
     length = shift = 0

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from millstream.record import Columns, CorruptRecordsError
 from millstream.record.columns import RecordHeaders
 from millstream.record.reserved_headers import MALFORMED_HEADER
-from millstream.shared.varints import encode_varint
+from millstream.shared.varints import encode_varint, to_zigzag
 
 # The error handler that preserves header names that are not valid UTF-8.
 NAMES_KEPT = "surrogateescape"
@@ -296,12 +296,12 @@ def _encode_headers(headers: RecordHeaders) -> bytes:
 def _varint(number: int) -> bytes:
     if 0 <= number < _SHORT:
         return _SHORT_VARINTS[number]
-    return encode_varint((number << 1) ^ (number >> 63))
+    return encode_varint(to_zigzag(number))
 
 
 def _number(data: bytes, position: int) -> tuple[int, int]:
-    """Decode a varint, and return it with the position after it. Raises IndexError and
-    CorruptRecordsError."""
+    """Decode a varint, and return it with the position after it. It runs for every record, so it
+    makes no call to the shared reader. Raises IndexError and CorruptRecordsError."""
     if (byte := data[position]) < 0x80:
         return _SIGNED[byte], position + 1
     if (high := data[position + 1]) < 0x80 and not byte & 1:

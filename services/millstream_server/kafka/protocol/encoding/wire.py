@@ -9,6 +9,8 @@ data, so ``Api.read_request`` checks the last one.
 from collections.abc import Sequence
 from struct import Struct
 
+from millstream.shared.varints import encode_varint
+
 # Encoded output. It is kept in pieces so that records are not copied.
 Pieces = list[bytes | memoryview]
 # The remaining and the total limit on a request's array elements and tagged fields. It is a list
@@ -30,7 +32,8 @@ class MalformedRequestError(ValueError):
 
 
 def read_varint(data: memoryview, at: int) -> tuple[int, int]:
-    """Read an unsigned varint of at most five bytes."""
+    """Read an unsigned varint of at most five bytes. Unlike the shared readers, it accepts Kafka's
+    range, and raises IndexError at the end of the data like every reader here."""
     number = 0
     for shift in (0, 7, 14, 21, 28):
         byte = data[at]
@@ -75,19 +78,9 @@ def skip_tagged_fields(data: memoryview, at: int, budget: Budget) -> int:
     return at
 
 
-def varint(number: int) -> bytes:
-    """Encode an unsigned varint."""
-    encoded = []
-    while number >= 0x80:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    encoded.append(number)
-    return bytes(encoded)
-
-
 class _CompactLengths(dict[int, bytes]):
     def __missing__(self, length: int) -> bytes:
-        encoded = varint(length + 1)
+        encoded = encode_varint(length + 1)
         if length < 1024:
             self[length] = encoded
         return encoded
@@ -118,7 +111,7 @@ def _shortened(encoded: bytes) -> bytes:
 
 def tagged_fields(fields: Sequence[tuple[int, Pieces]]) -> bytes:
     """Encode the tagged fields that end a structure in a flexible version."""
-    out: Pieces = [varint(len(fields))]
+    out: Pieces = [encode_varint(len(fields))]
     for tag, pieces in fields:
-        out += (varint(tag), varint(sum(map(len, pieces))), *pieces)
+        out += (encode_varint(tag), encode_varint(sum(map(len, pieces))), *pieces)
     return b"".join(out)
