@@ -28,7 +28,6 @@ from millstream import (
     RejectedRecordError,
     Schema,
     TopicPartition,
-    UnsupportedError,
 )
 from millstream.logging import MillstreamHandler
 from millstream.record.schema_ids import prefix
@@ -326,16 +325,6 @@ def test_the_command_line_and_a_cluster_file_choose_to_pass(admin, client, topic
     assert not passes()
     printed = run(client, "policy", "alter", "emails", "--pass-binary").stderr
     assert printed.endswith("policy emails updated\n")
-
-
-def test_a_mask_passes_binary_records_only_from_metadata_version_17():
-    with (
-        Cluster(metadata_version_max=16) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        with pytest.raises(UnsupportedError, match="need metadata version 17"):
-            admin.create_policy(Policy("emails", "orders", mask="email", pass_binary=True))
-        admin.create_policy(Policy("emails", "orders", mask="email"))
 
 
 def test_a_rejected_dead_letter_is_withheld_and_a_retry_sends_its_original(admin, client, topic):

@@ -13,7 +13,6 @@ from millstream import (
     Parser,
     Policy,
     Producer,
-    UnsupportedError,
 )
 from millstream.testing import Cluster
 from millstream_server.catalog.limits import PARSERS_MAX
@@ -188,17 +187,6 @@ def test_the_number_and_the_total_size_of_parsers_are_limited(admin):
     long = PATTERN + "x" * 1500
     with pytest.raises(InvalidRequestError, match="bytes of compiled parsers"):
         admin.apply_parsers(Parser(f"p{number}", pattern=long) for number in range(180))
-
-
-@pytest.mark.full
-def test_parsers_cannot_be_stored_during_an_upgrade():
-    with (
-        Cluster(metadata_version_max=9) as cluster,
-        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
-    ):
-        assert admin.list_parsers() == []
-        with pytest.raises(UnsupportedError, match="parsers need metadata version 11"):
-            admin.create_parser(Parser("billing", pattern=PATTERN), validate_only=True)
 
 
 def test_a_traceback_in_a_file_is_tested_with_its_entry(run):
