@@ -1,7 +1,7 @@
 """Describes the risks of a policy, so that every client shows the same ones. No I/O.
 
 Clients ask for a confirmation of ``TestPolicyResponse.risks``, which fails without a terminal. The
-risks of a mask are therefore ``warnings``, which clients of every version show without asking.
+risks of a mask are therefore ``warnings``, which clients show without asking.
 """
 
 from collections.abc import Iterator

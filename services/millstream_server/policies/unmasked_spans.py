@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 
+from millstream.shared.wording import counted
 from millstream_metadata.image import Image
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.policies.topics import names_topic_of, removes_lines
@@ -30,7 +31,7 @@ def span_mask_findings(
     )
     visible = [topic.name for topic in topics if may_name(topic.name)]
     if count and visible:
-        subject = "1 mask applies" if count == 1 else f"{count} masks apply"
+        subject = counted(count, "mask applies", "masks apply")
         text = (
             f"{subject} to OpenTelemetry logs, but not to the spans in {min(visible)}, which may "
             "contain the same values; see `millstream policy list`, and add that topic or @logs"

@@ -16,6 +16,7 @@ from string import ascii_letters
 from typing import NamedTuple
 
 from millstream.record.schema_ids import PREFIX_BYTES, has_prefix
+from millstream.shared.varints import read_varint
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.escapes import HIDING_ESCAPE, LEVELS_MAX, unescaped
 from millstream_server.logs.masking.expressions import (
@@ -186,7 +187,7 @@ def _long_lengths(data: bytes, start: int) -> Iterator[int]:
         yield int.from_bytes(own, "big")
         yield int.from_bytes(own, "little")
         if _VARINT.match(own):
-            number = sum((byte & 0x7F) << 7 * place for place, byte in enumerate(own))
+            number, _ = read_varint(own, 0, size)
             yield from (number, number // 2)
 
 

@@ -7,7 +7,7 @@ from itertools import islice, product
 from typing import NamedTuple
 
 from millstream.shared.units.formats import format_timestamp
-from millstream.shared.wording import counted
+from millstream.shared.wording import counted, shortened
 from millstream.v1 import parser_service_pb2 as pb
 from millstream_server.logs.entries.joining import stands_alone
 from millstream_server.logs.entries.time_conventions import TimeConventions
@@ -78,7 +78,7 @@ def report_of(task: TrialTask) -> pb.TestParserResponse:
         ],
     )
     for line in unmatched[:_UNMATCHED_SAMPLES]:
-        response.samples.add(text=_shortened(single_rule.unwrapped_text(task.rule, line)))
+        response.samples.add(text=_shown(single_rule.unwrapped_text(task.rule, line)))
     return response
 
 
@@ -110,11 +110,10 @@ def _time_ms(
 def _sample(matched: _MatchedLine) -> pb.ParserSample:
     match = matched.match
     return pb.ParserSample(
-        text=_shortened(match.text),
+        text=_shown(match.text),
         matched=True,
         fields=[
-            pb.ParsedField(name=name, value=_shortened(value))
-            for name, value in match.fields.items()
+            pb.ParsedField(name=name, value=_shown(value)) for name, value in match.fields.items()
         ],
         level=None if match.rank is None else standard_name(match.rank),
         time_ms=matched.time_ms,
@@ -259,10 +258,9 @@ def _overlaps(task: TrialTask, matched: Sequence[_MatchedLine]) -> Iterator[str]
 
 
 def _quoted(text: str) -> str:
-    return repr(_shortened(text, _QUOTED_LENGTH_MAX))
+    return repr(_shown(text, _QUOTED_LENGTH_MAX))
 
 
-def _shortened(text: str, length_max: int = _SAMPLE_LENGTH_MAX) -> str:
-    # An escape in JSON can give half a surrogate pair, which Protobuf rejects.
-    start = text[:length_max].encode(errors="replace").decode()
-    return start if len(text) <= length_max else f"{start}…"
+def _shown(text: str, length_max: int = _SAMPLE_LENGTH_MAX) -> str:
+    """Shorten a text for Protobuf, which rejects the half surrogate pairs that JSON can escape."""
+    return shortened(text, length_max).encode(errors="replace").decode()

@@ -2,8 +2,8 @@
 
 import asyncio
 from contextlib import aclosing
-from difflib import get_close_matches
 
+from millstream.shared.wording import similar
 from millstream.v1.policy_service_pb2 import Policy
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchRequest
@@ -45,9 +45,9 @@ async def misspelled_fields(
         return [f"The spelling of the mask's fields could not be checked: {error.message}."]
     warnings = []
     for field in policy.mask.fields:
-        similar = get_close_matches(field.lower(), sorted(names), cutoff=_SIMILARITY_MIN)
-        if similar and field.lower() not in names:
-            meant = listed_as_code(similar, " or ")
+        near = similar(field.lower(), names, 3, _SIMILARITY_MIN)
+        if near and field.lower() not in names:
+            meant = listed_as_code(near, " or ")
             warnings.append(
                 f"No searched line has the field {as_code(field)}. Did you mean {meant}?"
             )

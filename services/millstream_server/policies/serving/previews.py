@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from millstream.record.dead_letters import ORIGIN_HEADERS
+from millstream.shared.wording import shortened
 from millstream.v1 import policy_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.topics.search_mode import reads_events
@@ -349,20 +350,20 @@ def _examples(
 def _example(topic: str, before: PlainRecord, after: PlainRecord | None) -> pb.PolicyExample:
     original = _text(before.value)
     if after is None:
-        return pb.PolicyExample(topic=topic, original=_shortened(original))
+        return pb.PolicyExample(topic=topic, original=_excerpt(original))
     masked = _text(after.value)
     start = _start_of_excerpt(original, masked)
     envelope = {
-        name: _shortened(_text(value))
+        name: _excerpt(_text(value))
         for name, value in after.headers
         if (name, value) not in before.headers
     }
     if after.key != before.key:
-        envelope["key"] = _shortened(_text(after.key))
+        envelope["key"] = _excerpt(_text(after.key))
     return pb.PolicyExample(
         topic=topic,
-        original=_shortened(original, start),
-        masked=_shortened(masked, start),
+        original=_excerpt(original, start),
+        masked=_excerpt(masked, start),
         masked_envelope=envelope,
     )
 
@@ -380,6 +381,5 @@ def _text(data: bytes | None) -> str:
     return (data or b"").decode("utf-8", "replace")
 
 
-def _shortened(text: str, start: int = 0) -> str:
-    end = start + _TEXT_LENGTH_MAX
-    return ("…" if start else "") + text[start:end] + ("…" if end < len(text) else "")
+def _excerpt(text: str, start: int = 0) -> str:
+    return ("…" if start else "") + shortened(text[start:], _TEXT_LENGTH_MAX)

@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from millstream.shared.wording import plural
 from millstream_server.cli.commands.policies import reports
 from millstream_server.cli.commands.policies.time_limits import remaining_s
 from millstream_server.cli.invocation.invocation import Invocation
@@ -66,7 +67,7 @@ def recent_trial(
 def confirm(invocation: Invocation, names: Sequence[str]) -> None:
     """Ask whether to store the risky policies with these names. Raises CommandError."""
     if names and not invocation.dry_run:
-        noun = "policy" if len(names) == 1 else "policies"
+        noun = plural(len(names), "policy", "policies")
         invocation.confirm(f"Dropped lines are lost. Apply the {noun} {', '.join(names)}?")
 
 
