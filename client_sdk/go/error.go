@@ -88,7 +88,7 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// For errors without advice: the client's own, and those of older servers.
+// For errors without advice, such as the client's own.
 var retriableReasons = strings.Fields(`UNKNOWN_TOPIC UNKNOWN_PARTITION NOT_LEADER LEADER_NOT_AVAILABLE
 	FENCED_LEADER_EPOCH UNKNOWN_LEADER_EPOCH NOT_ENOUGH_REPLICAS NOT_ENOUGH_REPLICAS_AFTER_APPEND
 	OFFSET_NOT_AVAILABLE THROTTLED TIMED_OUT NODE_SHUTTING_DOWN STORAGE_ERROR DISK_FULL NOT_CONTROLLER

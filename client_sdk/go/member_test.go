@@ -69,7 +69,8 @@ func (s *script) pushRecords() {
 }
 
 func (s *script) push(batches ...*pb.RecordBatch) {
-	s.fetch.Send(&pb.FetchResponse{Partitions: []*pb.FetchedPartition{{Token: s.token, Batches: batches}}})
+	cost := uint32(proto.Size(&pb.FetchedPartition{Batches: batches}))
+	s.fetch.Send(&pb.FetchResponse{Partitions: []*pb.FetchedPartition{{Token: s.token, Batches: batches, CostBytes: cost}}})
 }
 
 func (s *script) acceptJoin() *pb.Join {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// The largest request of brokers up to version 0.2.0. Only a single record may exceed it.
+	// The largest request that the producer builds. Only a single record may exceed it.
 	requestBytesMax = 8 << 20
 	// A request needs some bytes around the records.
 	batchBytesMax  = requestBytesMax - 1024

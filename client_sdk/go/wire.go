@@ -2,7 +2,6 @@ package millstream
 
 import (
 	"bytes"
-	"cmp"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
@@ -101,8 +100,7 @@ func (r *fetchResponse) unmarshal(data []byte) error {
 		if err := proto.Unmarshal(head, &p.head); err != nil {
 			return err
 		}
-		// Older brokers do not say the cost.
-		p.cost = cmp.Or(int(p.head.CostBytes), len(partition)-len(head))
+		p.cost = int(p.head.CostBytes)
 		r.pushes = append(r.pushes, p)
 	}
 	return nil

@@ -314,13 +314,12 @@ def test_the_whole_request_lasts_as_long_as_its_access_line_says(page, producer)
 
 
 @pytest.mark.full
-def test_a_link_of_version_0_5_finds_a_request_far_from_its_time(page, producer):
+def test_a_link_finds_a_request_far_from_its_time(page, producer):
     old_ms = int(time.time() * 1000) - 30 * 86_400_000
     for _ in range(1001):
         producer.send("refunds", "request_id=endless", timestamp_ms=old_ms)
     producer.flush()
-    query = "request_id=endless OR requestId=endless"
-    visit(page, "logs", topics="logs.shop", trace=query, at=old_ms + 86_400_000)
+    visit(page, "logs", topics="logs.shop", trace="endless", at=old_ms + 86_400_000)
     expect(page.get_by_role("dialog", name="Request endless")).to_contain_text("1,001 lines")
 
 

@@ -175,16 +175,3 @@ def test_the_tab_explains_why_it_shows_no_schemas(page, secured, registry, probl
     sign_in(page, secured.token("watcher", ("DESCRIBE", "topic:plain")))
     visit(page, "topics/plain", tab="schemas")
     expect(heading(page, "You have no access to this page")).to_be_visible()
-
-
-def test_a_broker_without_a_registry_still_shows_the_topic(page, secured):
-    secured.create_topic("old")
-    page.route(
-        "**/millstream.v1.SchemaService/*",
-        lambda route: route.continue_(url=route.request.url.replace("Schema", "Unknown")),
-    )
-    visit(page, "topics/old", tab="schemas")
-    sign_in(page, secured.admin_token)
-    expect(heading(page, "This broker has no schema registry")).to_be_visible()
-    link(page, "Overview").click()
-    expect(heading(page, "Groups that read this topic")).to_be_visible()

@@ -9,7 +9,6 @@ import {
   entriesOf,
   pastedTraceId,
   routeExample,
-  traceIdIn,
   visibleEntries,
 } from "../src/logs/trace/model";
 import { lineOf } from "./records";
@@ -90,15 +89,12 @@ test("a chain of 10,000 spans needs no recursion", () => {
   expect(visibleEntries(entries, new Set(["2"]))).toHaveLength(3);
 });
 
-test("a trace's id is recognized in the search box and in old links", () => {
+test("a trace's id is recognized in the search box", () => {
   for (const text of [` ${ID.toUpperCase()}`, `trace_id=${ID}`, `00-${ID}-00f067aa0ba902b7-01`])
     expect(pastedTraceId(text)).toBe(ID);
   expect(pastedTraceId("trace_id=4B60fd9ae504820")).toBe("4b60fd9ae504820");
   expect(pastedTraceId("14b60fd9ae504820")).toBeUndefined();
   expect(pastedTraceId(`${ID} slow`)).toBeUndefined();
-  expect(traceIdIn(`trace_id=${ID} OR word=<"${ID}">`)).toBe(ID);
-  expect(traceIdIn('request_id="a b" OR requestId="a b"')).toBe("a b");
-  expect(traceIdIn("7f3a")).toBe("7f3a");
 });
 
 test("a route's example is its slowest request, if its duration is shown", () => {

@@ -24,7 +24,7 @@ const (
 )
 
 // The condition on which a rule fires. The first three kinds watch lines. HEALTH watches the cluster, and the others watch consumers, for
-// each group or queue and each of its topics separately. The kinds after NEW_PATTERN need metadata version 17.
+// each group or queue and each of its topics separately.
 type AlertKind int32
 
 const (
@@ -169,7 +169,7 @@ func (AlertState) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_alert_service_proto_rawDescGZIP(), []int{1}
 }
 
-// The format of a destination's notifications. The kinds after ALERTMANAGER need metadata version 13.
+// The format of a destination's notifications.
 type AlertDestinationKind int32
 
 const (
@@ -402,7 +402,7 @@ type AlertRule struct {
 	// A text for the people who are notified.
 	Description string `protobuf:"bytes,12,opt,name=description,proto3" json:"description,omitempty"`
 	// How long the condition must hold without interruption before a group fires, milliseconds. Zero: it fires at once. Not for
-	// NEW_PATTERN. This field and the next two need metadata version 13.
+	// NEW_PATTERN.
 	ForMs uint64 `protobuf:"varint,13,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"`
 	// How long the condition must be absent without interruption before a group resolves, milliseconds. Zero: it resolves at once.
 	KeepFiringMs uint64 `protobuf:"varint,14,opt,name=keep_firing_ms,json=keepFiringMs,proto3" json:"keep_firing_ms,omitempty"`
@@ -415,7 +415,6 @@ type AlertRule struct {
 	// Only for HEALTH, and instead of `findings`: the codes not to watch.
 	IgnoredFindings []string `protobuf:"bytes,18,rep,name=ignored_findings,json=ignoredFindings,proto3" json:"ignored_findings,omitempty"`
 	// The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double.
-	// It needs metadata version 17.
 	ExactAbove    string `protobuf:"bytes,19,opt,name=exact_above,json=exactAbove,proto3" json:"exact_above,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -605,7 +604,7 @@ type Alert struct {
 	Status *AlertStatus `protobuf:"bytes,8,opt,name=status,proto3" json:"status,omitempty"`
 	// True if the caller may change, mute and delete the rule.
 	Editable bool `protobuf:"varint,9,opt,name=editable,proto3" json:"editable,omitempty"`
-	// Increases with every change except a mute, also if the rule is deleted and recreated. Zero before metadata version 16.
+	// Increases with every change except a mute, also if the rule is deleted and recreated.
 	Revision      uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -872,7 +871,7 @@ type AlertFiring struct {
 	// A query that finds the lines of the group.
 	Query string `protobuf:"bytes,5,opt,name=query,proto3" json:"query,omitempty"`
 	// A search from this time on finds all lines of the period, milliseconds since 1970 UTC. It allows for long spans and wrong clocks, whose
-	// timestamps lie outside the rule's windows. Zero before version 0.6.0.
+	// timestamps lie outside the rule's windows.
 	LinesSinceMs int64 `protobuf:"varint,6,opt,name=lines_since_ms,json=linesSinceMs,proto3" json:"lines_since_ms,omitempty"`
 	// The end of that search. Zero: it has no end.
 	LinesUntilMs int64 `protobuf:"varint,7,opt,name=lines_until_ms,json=linesUntilMs,proto3" json:"lines_until_ms,omitempty"`
@@ -2502,8 +2501,7 @@ type ListAlertDestinationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The destinations, sorted by name.
 	Destinations []*AlertDestination `protobuf:"bytes,1,rep,name=destinations,proto3" json:"destinations,omitempty"`
-	// The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated. Zero before
-	// metadata version 16.
+	// The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated.
 	Revisions     map[string]uint64 `protobuf:"bytes,2,rep,name=revisions,proto3" json:"revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

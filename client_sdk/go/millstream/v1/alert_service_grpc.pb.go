@@ -37,7 +37,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+// Manages alert rules. Every broker serves every call.
 //
 // A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
 // it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.
@@ -182,7 +182,7 @@ func (c *alertServiceClient) TestAlertDestination(ctx context.Context, in *TestA
 // All implementations must embed UnimplementedAlertServiceServer
 // for forward compatibility.
 //
-// Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+// Manages alert rules. Every broker serves every call.
 //
 // A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
 // it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.

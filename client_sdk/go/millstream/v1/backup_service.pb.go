@@ -187,7 +187,7 @@ type BeginBackupResponse struct {
 	SizeBytes uint64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// For the continuous backup, the number of partitions that could not be backed up.
 	StalePartitionCount uint32 `protobuf:"varint,7,opt,name=stale_partition_count,json=stalePartitionCount,proto3" json:"stale_partition_count,omitempty"`
-	// For the continuous backup, the sequence number of its point. Zero: it has none, or the broker is older than 0.6.0.
+	// For the continuous backup, the sequence number of its point. Zero: it has none.
 	Sequence      uint64 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -34,9 +34,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-// cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-// tools should interpret them.
+// Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+// documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 //
 // Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
 // no longer has the captured log.
@@ -149,9 +148,8 @@ func (c *backupServiceClient) ReadCapturedLog(ctx context.Context, in *ReadCaptu
 // All implementations must embed UnimplementedBackupServiceServer
 // for forward compatibility.
 //
-// Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-// cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-// tools should interpret them.
+// Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+// documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 //
 // Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
 // no longer has the captured log.

@@ -994,8 +994,7 @@ type FetchedPartition struct {
 	LogAppendTime bool `protobuf:"varint,10,opt,name=log_append_time,json=logAppendTime,proto3" json:"log_append_time,omitempty"`
 	// Whether to retry. Unset on success.
 	Retry RetryAdvice `protobuf:"varint,11,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
-	// The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches. If it is zero although
-	// there are batches, the broker predates this field, and used the amount that `FetchRequest.credit_bytes` defines.
+	// The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches.
 	CostBytes uint32 `protobuf:"varint,13,opt,name=cost_bytes,json=costBytes,proto3" json:"cost_bytes,omitempty"`
 	// Node id of an in-sync replica in the rack given by `FetchSettings.rack`. The leader sets it in the first push for a position.
 	// The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
@@ -1604,7 +1603,7 @@ type SubscribeRequest struct {
 	LastEpoch *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
 	// Which records of transactions to read.
 	IsolationLevel IsolationLevel `protobuf:"varint,11,opt,name=isolation_level,json=isolationLevel,proto3,enum=millstream.v1.IsolationLevel" json:"isolation_level,omitempty"`
-	// Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this.
+	// Also send messages with `SubscribeResponse.gap`.
 	ReportGaps    bool `protobuf:"varint,1000,opt,name=report_gaps,json=reportGaps,proto3" json:"report_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2952,7 +2951,7 @@ type LogDirPartition struct {
 	SyncedEndOffset uint64 `protobuf:"varint,8,opt,name=synced_end_offset,json=syncedEndOffset,proto3" json:"synced_end_offset,omitempty"`
 	// Why the log is offline. Empty: it is online.
 	OfflineReason string `protobuf:"bytes,9,opt,name=offline_reason,json=offlineReason,proto3" json:"offline_reason,omitempty"`
-	// The latest leader epoch in the log, or 0 if the log has none. Unset: the broker is older than 0.5.0.
+	// The latest leader epoch in the log, or 0 if the log has none.
 	LastEpoch     *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

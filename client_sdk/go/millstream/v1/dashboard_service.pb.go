@@ -538,8 +538,7 @@ type DeleteDashboardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the dashboard.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition. Version 0.5.0 lists revisions, but
-	// ignores this field.
+	// Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition.
 	Revision      uint64 `protobuf:"varint,1000,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,7 +30,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+// Manages dashboards. Every broker serves every call.
 //
 // A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
 // the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.
@@ -85,7 +85,7 @@ func (c *dashboardServiceClient) ListDashboards(ctx context.Context, in *ListDas
 // All implementations must embed UnimplementedDashboardServiceServer
 // for forward compatibility.
 //
-// Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+// Manages dashboards. Every broker serves every call.
 //
 // A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
 // the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.

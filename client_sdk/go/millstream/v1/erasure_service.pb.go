@@ -196,12 +196,12 @@ type ErasurePlan struct {
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records.
 	UnscannedTopics []string `protobuf:"bytes,7,rep,name=unscanned_topics,json=unscannedTopics,proto3" json:"unscanned_topics,omitempty"`
-	// Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them.
+	// Number of further records that `anywhere` would match.
 	FurtherRecordCount *uint64 `protobuf:"varint,8,opt,name=further_record_count,json=furtherRecordCount,proto3,oneof" json:"further_record_count,omitempty"`
 	// The dead-letter topics that may have records of the selected topics, but are not selected. `(hidden)` stands for those that the
 	// caller may not describe.
 	OmittedDeadLetterTopics []string `protobuf:"bytes,9,rep,name=omitted_dead_letter_topics,json=omittedDeadLetterTopics,proto3" json:"omitted_dead_letter_topics,omitempty"`
-	// True if `include_dead_letters` was applied. Brokers before version 0.6.0 ignore it.
+	// True if `include_dead_letters` was applied.
 	IncludesDeadLetters bool `protobuf:"varint,10,opt,name=includes_dead_letters,json=includesDeadLetters,proto3" json:"includes_dead_letters,omitempty"`
 	// True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
 	// `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
@@ -379,7 +379,7 @@ type EraseRequest struct {
 	PlanId []byte `protobuf:"bytes,1,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
 	// The keys of `ErasurePlan.record_counts`.
 	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
-	// As in the plan's request. Version 0.4.0 ignores it there, but rejects it here.
+	// As in the plan's request.
 	Anywhere bool `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
 	// Erase despite `ErasurePlan.misses_schema_versions`.
 	IgnoreSchemaVersions bool `protobuf:"varint,4,opt,name=ignore_schema_versions,json=ignoreSchemaVersions,proto3" json:"ignore_schema_versions,omitempty"`
@@ -606,7 +606,8 @@ type ErasureStatus struct {
 	BackupProblem string `protobuf:"bytes,9,opt,name=backup_problem,json=backupProblem,proto3" json:"backup_problem,omitempty"`
 	// URL of the backup that the cluster was restored from, if that backup is older than the erasure.
 	RestoredBackup string `protobuf:"bytes,10,opt,name=restored_backup,json=restoredBackup,proto3" json:"restored_backup,omitempty"`
-	// True if a broker of version 0.4.0 lost the query before it had erased the alert groups. Only a new erasure can remove them.
+	// True for an erasure that release 0.4.0 stored, if a broker lost the query before it had erased the alert groups. Only a new
+	// erasure can remove them.
 	MissedAlerts bool `protobuf:"varint,11,opt,name=missed_alerts,json=missedAlerts,proto3" json:"missed_alerts,omitempty"`
 	// True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here.
 	IsInherited bool `protobuf:"varint,12,opt,name=is_inherited,json=isInherited,proto3" json:"is_inherited,omitempty"`

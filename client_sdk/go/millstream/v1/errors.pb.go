@@ -400,7 +400,7 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 type RetryAdvice int32
 
 const (
-	// Nothing failed, or the server predates this enum. In the second case, rely on the reason.
+	// Nothing failed. If something did, rely on the reason.
 	RetryAdvice_RETRY_ADVICE_UNSPECIFIED RetryAdvice = 0
 	// The same request would fail again.
 	RetryAdvice_RETRY_ADVICE_NEVER RetryAdvice = 1

@@ -171,7 +171,7 @@ type ConsumptionStatus int32
 
 const (
 	// Unknown: the partition has no leader, the group has no committed offset, or the coordinator has not watched long enough, for
-	// example after a failover. A stuck partition may still be stuck. Coordinators before version 0.7.0 report only this status.
+	// example after a failover. A stuck partition may still be stuck.
 	ConsumptionStatus_CONSUMPTION_STATUS_UNSPECIFIED ConsumptionStatus = 0
 	// No record has waited for longer than a fifth of `group.stuck.timeout.ms`.
 	ConsumptionStatus_CONSUMPTION_STATUS_KEEPING_UP ConsumptionStatus = 1
@@ -1294,8 +1294,7 @@ type OffsetCommit struct {
 	// checked.
 	Generation *uint32 `protobuf:"varint,1000,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	// True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition.
-	// `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one. Coordinators before version 0.7.0
-	// ignore this field, and reject a lower offset.
+	// `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one.
 	Rewind        bool `protobuf:"varint,1001,opt,name=rewind,proto3" json:"rewind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1731,7 +1730,7 @@ type CommitOffsetsRequest struct {
 	// The offsets.
 	Offsets []*OffsetCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	// Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
-	// begins again. Send them every 15 seconds. Coordinators before version 0.7.0 ignore this field.
+	// begins again. Send them every 15 seconds.
 	Renewed       []*TopicPartitions `protobuf:"bytes,1000,rep,name=renewed,proto3" json:"renewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3599,8 +3598,7 @@ type GroupLag struct {
 	Partitions []*PartitionLag `protobuf:"bytes,8,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// The worst status of any partition.
 	Status ConsumptionStatus `protobuf:"varint,9,opt,name=status,proto3,enum=millstream.v1.ConsumptionStatus" json:"status,omitempty"`
-	// The partition with that status whose records have waited longest. Unset: the group has no partitions, or its coordinator is
-	// older than version 0.7.0.
+	// The partition with that status whose records have waited longest. Unset: the group has no partitions.
 	WorstPartition *PartitionLag `protobuf:"bytes,10,opt,name=worst_partition,json=worstPartition,proto3" json:"worst_partition,omitempty"`
 	// The partitions of the subscribed topics in which the group has committed nothing, in the same order as `partitions`. The
 	// group's position in them is unknown. Set only with `include_partitions`.

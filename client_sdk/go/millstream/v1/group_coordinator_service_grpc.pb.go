@@ -74,7 +74,7 @@ type GroupCoordinatorServiceClient interface {
 	// member of a classic group is removed, and joins again. Any other member keeps its other partitions.
 	//
 	// With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-	// forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+	// forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
 	ResetPartition(ctx context.Context, in *ResetPartitionRequest, opts ...grpc.CallOption) (*ResetPartitionResponse, error)
 	// Moves the committed offset of one partition past a record, as `ResetPartition` does. This also passes over the uncommitted
 	// records before it, so preview the skip with `validate_only`. They can first be copied to a dead-letter topic. A retry never
@@ -263,7 +263,7 @@ type GroupCoordinatorServiceServer interface {
 	// member of a classic group is removed, and joins again. Any other member keeps its other partitions.
 	//
 	// With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-	// forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+	// forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
 	ResetPartition(context.Context, *ResetPartitionRequest) (*ResetPartitionResponse, error)
 	// Moves the committed offset of one partition past a record, as `ResetPartition` does. This also passes over the uncommitted
 	// records before it, so preview the skip with `validate_only`. They can first be copied to a dead-letter topic. A retry never

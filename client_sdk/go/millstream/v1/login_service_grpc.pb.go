@@ -32,8 +32,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-// login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-// fail with UNSUPPORTED before that, and on a node without single sign-on.
+// login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+// without single sign-on.
 type LoginServiceClient interface {
 	// Returns whether the node offers single sign-on. It does not contact the provider.
 	DescribeLogin(ctx context.Context, in *DescribeLoginRequest, opts ...grpc.CallOption) (*DescribeLoginResponse, error)
@@ -98,8 +98,8 @@ func (c *loginServiceClient) EndSession(ctx context.Context, in *EndSessionReque
 // for forward compatibility.
 //
 // Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-// login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-// fail with UNSUPPORTED before that, and on a node without single sign-on.
+// login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+// without single sign-on.
 type LoginServiceServer interface {
 	// Returns whether the node offers single sign-on. It does not contact the provider.
 	DescribeLogin(context.Context, *DescribeLoginRequest) (*DescribeLoginResponse, error)

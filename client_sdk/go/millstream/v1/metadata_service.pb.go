@@ -85,7 +85,7 @@ func (NodeRole) EnumDescriptor() ([]byte, []int) {
 type KeyPartitioner int32
 
 const (
-	// The server predates this field. Use `KEY_PARTITIONER_CRC32`.
+	// Brokers never send this value. Treat it as `KEY_PARTITIONER_CRC32`.
 	KeyPartitioner_KEY_PARTITIONER_UNSPECIFIED KeyPartitioner = 0
 	// The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
 	// gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
@@ -2573,8 +2573,7 @@ type DescribeQuorumResponse struct {
 	CommitIndex uint64 `protobuf:"varint,3,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	// The voters.
 	Nodes []*QuorumNode `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
-	// release 0.2.0 or older.
+	// The cluster's metadata version, which enables new metadata commands and stored formats.
 	MetadataVersion uint32 `protobuf:"varint,5,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
 	// One sentence for each node that keeps the controller from raising the metadata version. Only the active controller sets it.
 	MetadataVersionHeldBackBy []string `protobuf:"bytes,6,rep,name=metadata_version_held_back_by,json=metadataVersionHeldBackBy,proto3" json:"metadata_version_held_back_by,omitempty"`
@@ -2786,7 +2785,7 @@ type QuorumNode struct {
 	Lag *uint64 `protobuf:"varint,4,opt,name=lag,proto3,oneof" json:"lag,omitempty"`
 	// True if the responding node is this voter or is connected to it.
 	Connected bool `protobuf:"varint,5,opt,name=connected,proto3" json:"connected,omitempty"`
-	// Version of the voter's software. Empty: unknown, which is always the case for version 0.1.0.
+	// Version of the voter's software. Empty: unknown.
 	Version       string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -83,8 +83,8 @@ type MetadataServiceClient interface {
 	// Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
 	DescribeQuorum(ctx context.Context, in *DescribeQuorumRequest, opts ...grpc.CallOption) (*DescribeQuorumResponse, error)
 	// Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-	// NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-	// UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+	// NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+	// UNKNOWN_NODE for a move of a node that is not a member.
 	AlterQuorum(ctx context.Context, in *AlterQuorumRequest, opts ...grpc.CallOption) (*AlterQuorumResponse, error)
 	// Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
 	// the node has an active session, holds replicas or owns shards.
@@ -102,8 +102,7 @@ type MetadataServiceClient interface {
 	// Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
 	DrainBroker(ctx context.Context, in *DrainBrokerRequest, opts ...grpc.CallOption) (*DrainBrokerResponse, error)
 	// Applies the lower default retention with which the nodes were started, and so deletes records.
-	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-	// UNSUPPORTED below metadata version 6.
+	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
 	ConfirmRetention(ctx context.Context, in *ConfirmRetentionRequest, opts ...grpc.CallOption) (*ConfirmRetentionResponse, error)
 	// Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
 	// so retention may delete data. Without such a jump, the call has no effect.
@@ -385,8 +384,8 @@ type MetadataServiceServer interface {
 	// Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
 	DescribeQuorum(context.Context, *DescribeQuorumRequest) (*DescribeQuorumResponse, error)
 	// Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-	// NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-	// UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+	// NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+	// UNKNOWN_NODE for a move of a node that is not a member.
 	AlterQuorum(context.Context, *AlterQuorumRequest) (*AlterQuorumResponse, error)
 	// Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
 	// the node has an active session, holds replicas or owns shards.
@@ -404,8 +403,7 @@ type MetadataServiceServer interface {
 	// Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
 	DrainBroker(context.Context, *DrainBrokerRequest) (*DrainBrokerResponse, error)
 	// Applies the lower default retention with which the nodes were started, and so deletes records.
-	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-	// UNSUPPORTED below metadata version 6.
+	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
 	ConfirmRetention(context.Context, *ConfirmRetentionRequest) (*ConfirmRetentionResponse, error)
 	// Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
 	// so retention may delete data. Without such a jump, the call has no effect.

@@ -189,7 +189,7 @@ type DescribeHealthResponse struct {
 	TopicCount uint32 `protobuf:"varint,3,opt,name=topic_count,json=topicCount,proto3" json:"topic_count,omitempty"`
 	// Number of partitions of those topics.
 	PartitionCount uint32 `protobuf:"varint,4,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
-	// Number of brokers that are up. Brokers of version 0.3.0 leave this count and the following ones unset.
+	// Number of brokers that are up.
 	BrokerCount *uint32 `protobuf:"varint,5,opt,name=broker_count,json=brokerCount,proto3,oneof" json:"broker_count,omitempty"`
 	// Number of coordinators that are up.
 	CoordinatorCount *uint32 `protobuf:"varint,6,opt,name=coordinator_count,json=coordinatorCount,proto3,oneof" json:"coordinator_count,omitempty"`
@@ -307,8 +307,7 @@ type HealthFinding struct {
 	NodeIds []uint32 `protobuf:"varint,3,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	// True if nothing has failed: the nodes work, but a setting, for example, needs attention.
 	Advisory bool `protobuf:"varint,4,opt,name=advisory,proto3" json:"advisory,omitempty"`
-	// The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes. Brokers of
-	// version 0.3.0 leave it empty.
+	// The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes.
 	Code          string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -213,7 +213,7 @@ type StoredParser struct {
 	Fields []string `protobuf:"bytes,5,rep,name=fields,proto3" json:"fields,omitempty"`
 	// The compiled definition, with which brokers and `millstream ship` read lines. Its format is internal, and may change in any release.
 	Rule string `protobuf:"bytes,6,opt,name=rule,proto3" json:"rule,omitempty"`
-	// Increases with every change, also if the parser is deleted and recreated. Zero before metadata version 16.
+	// Increases with every change, also if the parser is deleted and recreated.
 	Revision      uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

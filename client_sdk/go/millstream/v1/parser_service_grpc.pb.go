@@ -31,7 +31,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+// Manages parsers. Every broker serves every call.
 //
 // A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
 // its fields, the change also needs the permission to change that policy.
@@ -99,7 +99,7 @@ func (c *parserServiceClient) TestParser(ctx context.Context, in *TestParserRequ
 // All implementations must embed UnimplementedParserServiceServer
 // for forward compatibility.
 //
-// Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+// Manages parsers. Every broker serves every call.
 //
 // A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
 // its fields, the change also needs the permission to change that policy.

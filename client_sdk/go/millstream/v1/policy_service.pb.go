@@ -168,7 +168,7 @@ type MaskAction struct {
 	// Append a keyed hash of the value to the replacement. The policy keeps its key until it is deleted.
 	Hash bool `protobuf:"varint,4,opt,name=hash,proto3" json:"hash,omitempty"`
 	// A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
-	// with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked. Needs metadata version 17.
+	// with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked.
 	//
 	// A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
 	// other than whitespace and escape.
@@ -343,10 +343,10 @@ type StoredPolicy struct {
 	// True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
 	// reasons. Until the policy is confirmed or gets another condition, it removes and rejects no more, and masks no less, than before.
 	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// Increases with every change, also if the policy is deleted and recreated. Zero before metadata version 16.
+	// Increases with every change, also if the policy is deleted and recreated.
 	Revision uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The ways in which the policy may do more or less than intended. Each continues the words "The policy", such as "skips these
-	// compacted topics: users". Empty from brokers of version 0.5.0.
+	// compacted topics: users".
 	Risks         []string `protobuf:"bytes,9,rep,name=risks,proto3" json:"risks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -452,8 +452,7 @@ type PolicyCounts struct {
 	Lines uint64 `protobuf:"varint,1,opt,name=lines,proto3" json:"lines,omitempty"`
 	// The size of their values as they were sent.
 	SizeBytes uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
-	// do not count them.
+	// The number of records with `level>=error` that the current definition has removed in the last 15 minutes.
 	RecentErrorLines uint64 `protobuf:"varint,3,opt,name=recent_error_lines,json=recentErrorLines,proto3" json:"recent_error_lines,omitempty"`
 	// The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts.
 	RecentRejectedRecords uint64 `protobuf:"varint,4,opt,name=recent_rejected_records,json=recentRejectedRecords,proto3" json:"recent_rejected_records,omitempty"`
@@ -537,7 +536,7 @@ type ApplyPoliciesRequest struct {
 	CreateOnly bool `protobuf:"varint,2,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	// Report the changes without making them.
 	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	// Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. Needs metadata version 16.
+	// Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect.
 	Confirm bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a policy has been changed or
 	// deleted since. Zero or no entry: no condition.

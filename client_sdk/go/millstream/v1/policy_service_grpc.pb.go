@@ -32,7 +32,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+// Manages policies. Every broker serves every call.
 //
 // A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
 // ALTER on every topic that it can select.
@@ -113,7 +113,7 @@ func (c *policyServiceClient) HashValue(ctx context.Context, in *HashValueReques
 // All implementations must embed UnimplementedPolicyServiceServer
 // for forward compatibility.
 //
-// Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+// Manages policies. Every broker serves every call.
 //
 // A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
 // ALTER on every topic that it can select.

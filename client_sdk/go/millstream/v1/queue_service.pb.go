@@ -460,8 +460,8 @@ type ReceiveRequest struct {
 	LockId uint64 `protobuf:"varint,9,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// Exceed `max_records` by up to 32 records if that completes a producer's batch. Kafka's clients expect this in their default mode.
 	CompletesBatch bool `protobuf:"varint,10,opt,name=completes_batch,json=completesBatch,proto3" json:"completes_batch,omitempty"`
-	// The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records
-	// of only one priority. Millstream 0.5.0 ignores this field.
+	// The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records of
+	// only one priority.
 	TopicPriorities map[string]int32 `protobuf:"bytes,1000,rep,name=topic_priorities,json=topicPriorities,proto3" json:"topic_priorities,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"zigzag32,2,opt,name=value"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -31,9 +31,9 @@ const (
 //
 // Every broker serves every call.
 type RestoreServiceClient interface {
-	// Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-	// the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-	// topic, and with UNSUPPORTED below metadata version 9.
+	// Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+	// background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+	// topic.
 	RestoreTopic(ctx context.Context, in *RestoreTopicRequest, opts ...grpc.CallOption) (*RestoreTopicResponse, error)
 	// Lists the topics that still depend on a backup.
 	DescribeRestores(ctx context.Context, in *DescribeRestoresRequest, opts ...grpc.CallOption) (*DescribeRestoresResponse, error)
@@ -73,9 +73,9 @@ func (c *restoreServiceClient) DescribeRestores(ctx context.Context, in *Describ
 //
 // Every broker serves every call.
 type RestoreServiceServer interface {
-	// Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-	// the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-	// topic, and with UNSUPPORTED below metadata version 9.
+	// Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+	// background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+	// topic.
 	RestoreTopic(context.Context, *RestoreTopicRequest) (*RestoreTopicResponse, error)
 	// Lists the topics that still depend on a backup.
 	DescribeRestores(context.Context, *DescribeRestoresRequest) (*DescribeRestoresResponse, error)

@@ -376,8 +376,7 @@ type ListSavedSearchesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The searches, sorted by name.
 	Searches []*SavedSearch `protobuf:"bytes,1,rep,name=searches,proto3" json:"searches,omitempty"`
-	// The revision of each search, by name. It increases with every change, also if the search is deleted and recreated. Zero before
-	// metadata version 16.
+	// The revision of each search, by name. It increases with every change, also if the search is deleted and recreated.
 	Revisions     map[string]uint64 `protobuf:"bytes,2,rep,name=revisions,proto3" json:"revisions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,7 +30,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+// Manages saved searches. Every broker serves every call.
 //
 // Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
 // may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
@@ -86,7 +86,7 @@ func (c *savedSearchServiceClient) ListSavedSearches(ctx context.Context, in *Li
 // All implementations must embed UnimplementedSavedSearchServiceServer
 // for forward compatibility.
 //
-// Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+// Manages saved searches. Every broker serves every call.
 //
 // Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
 // may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a

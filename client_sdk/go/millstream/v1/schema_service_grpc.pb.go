@@ -37,8 +37,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-// Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+// Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+// API.
 //
 // A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
 // topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a
@@ -184,8 +184,8 @@ func (c *schemaServiceClient) ImportSchemas(ctx context.Context, in *ImportSchem
 // All implementations must embed UnimplementedSchemaServiceServer
 // for forward compatibility.
 //
-// Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-// Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+// Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+// API.
 //
 // A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
 // topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a

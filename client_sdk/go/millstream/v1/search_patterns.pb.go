@@ -99,7 +99,7 @@ type ListPatternsRequest struct {
 	FailedSpansOnly bool `protobuf:"varint,8,opt,name=failed_spans_only,json=failedSpansOnly,proto3" json:"failed_spans_only,omitempty"`
 	// List problems: group only the errors, and fill `LogPattern.problem`. The lines and spans with one exception are one pattern, whatever
 	// their level. An error is listed as a consequence if another error of its trace explains it. Only errors that match the query are
-	// compared. Version 0.6.0 ignores this field, and leaves `PatternSummary.has_problems` false.
+	// compared.
 	Problems      bool `protobuf:"varint,9,opt,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -664,8 +664,8 @@ type PatternSummary struct {
 	UngroupedLines uint64 `protobuf:"varint,6,opt,name=ungrouped_lines,json=ungroupedLines,proto3" json:"ungrouped_lines,omitempty"`
 	// The patterns are problems, as `ListPatternsRequest.problems` has asked.
 	HasProblems bool `protobuf:"varint,7,opt,name=has_problems,json=hasProblems,proto3" json:"has_problems,omitempty"`
-	// The number of errors whose trace IDs could not be compared, because of the broker's memory or an older broker. Each counts as one
-	// occurrence, and none is a consequence. `SearchProgress.warnings` reports them too.
+	// The number of errors whose trace IDs could not be compared, because of the broker's memory. Each counts as one occurrence, and
+	// none is a consequence. `SearchProgress.warnings` reports them too.
 	UnlinkedLines uint64 `protobuf:"varint,8,opt,name=unlinked_lines,json=unlinkedLines,proto3" json:"unlinked_lines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

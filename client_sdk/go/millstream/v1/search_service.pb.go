@@ -26,8 +26,8 @@ const (
 // A search.
 type SearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
-	// `@logs` stands for the patterns of the setting log.topics, and may select no topic. Version 0.3.0 takes it for a topic's name.
+	// Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics. `@logs`
+	// stands for the patterns of the setting log.topics, and may select no topic.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The query, such as `service=shop level>=error "timed out"`. Empty: every record matches.
 	Query string `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`
@@ -54,13 +54,12 @@ type SearchRequest struct {
 	Count *SearchCounting `protobuf:"bytes,11,opt,name=count,proto3" json:"count,omitempty"`
 	// Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return.
 	Interpret bool `protobuf:"varint,12,opt,name=interpret,proto3" json:"interpret,omitempty"`
-	// Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
-	// version 0.3.0 ignore it.
+	// Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`.
 	Offsets *SearchOffsets `protobuf:"bytes,13,opt,name=offsets,proto3" json:"offsets,omitempty"`
 	// Up to 100 fields for `SearchHit.fields`, named as in a query. `*` stands for all fields of the line and of the query's extractions.
 	// Check `SearchProgress.supports_derived_fields`.
 	Fields []string `protobuf:"bytes,14,rep,name=fields,proto3" json:"fields,omitempty"`
-	// With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it.
+	// With `count`, set `SearchResponse.provisional_counts` while a long scan runs.
 	Provisional bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	// In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`.
 	FailedSpansOnly bool `protobuf:"varint,16,opt,name=failed_spans_only,json=failedSpansOnly,proto3" json:"failed_spans_only,omitempty"`
@@ -295,7 +294,7 @@ type SearchCounting struct {
 	OriginMs int64 `protobuf:"varint,3,opt,name=origin_ms,json=originMs,proto3" json:"origin_ms,omitempty"`
 	// Up to 16 statistics for each group: `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)`, `distinct(FIELD)`, `median(FIELD)`, or
 	// a percentile such as `p95(FIELD)` or `p99.9(FIELD)`. `occurrences(trace_id)` counts requests: the distinct IDs in a field, however
-	// they are spelled, plus the lines without one. It needs metadata version 17.
+	// they are spelled, plus the lines without one.
 	Statistics []string `protobuf:"bytes,4,rep,name=statistics,proto3" json:"statistics,omitempty"`
 	// Return only this many series, at most 10,000: those that rank highest over the whole time range. Zero: all series.
 	Top uint32 `protobuf:"varint,5,opt,name=top,proto3" json:"top,omitempty"`
@@ -304,11 +303,10 @@ type SearchCounting struct {
 	// If the groups do not fit into the broker's memory, return the top series instead of failing with REQUEST_TOO_LARGE. `top` implies
 	// this. See `SearchProgress.cut`.
 	AllowCut bool `protobuf:"varint,7,opt,name=allow_cut,json=allowCut,proto3" json:"allow_cut,omitempty"`
-	// Set `SearchCount.series`. Brokers up to version 0.5.0 ignore it.
+	// Set `SearchCount.series`.
 	NameSeries bool `protobuf:"varint,8,opt,name=name_series,json=nameSeries,proto3" json:"name_series,omitempty"`
 	// With `interval_ms`, end the counts with groups for the whole time range, which have no `bucket_start_ms`: one for each returned
 	// series, and one without `values` for all hits. The latter is missing if the series overlap or did not all fit into memory.
-	// Brokers up to version 0.6.0 ignore it.
 	Totals        bool `protobuf:"varint,9,opt,name=totals,proto3" json:"totals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -747,11 +745,11 @@ type SearchHit struct {
 	Record *SubscribedRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// The pieces of text in the record that matched, with JSON escapes decoded. Set only with `SearchRequest.highlight`.
 	Matches []string `protobuf:"bytes,3,rep,name=matches,proto3" json:"matches,omitempty"`
-	// The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
-	// and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
+	// The fields of the record. Set only with `SearchRequest.interpret`. It is unset if the hit would exceed 15 MiB with it. Show such a
+	// record as plain text.
 	Line *LogLine `protobuf:"bytes,4,opt,name=line,proto3" json:"line,omitempty"`
 	// The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
-	// time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
+	// time within that millisecond.
 	Nanos uint32 `protobuf:"varint,5,opt,name=nanos,proto3" json:"nanos,omitempty"`
 	// Those of `SearchRequest.fields` that the line has, whatever its format. Several distinct values are joined with ", ", but a core
 	// field has only its first value.
@@ -967,7 +965,7 @@ type LogLine struct {
 	CauseMessage *string `protobuf:"bytes,19,opt,name=cause_message,json=causeMessage,proto3,oneof" json:"cause_message,omitempty"`
 	// As `exception_frame`, for the cause.
 	CauseFrame *string `protobuf:"bytes,20,opt,name=cause_frame,json=causeFrame,proto3,oneof" json:"cause_frame,omitempty"`
-	// True if `trace_id` is a placeholder such as `N/A`, which names no trace. Brokers of version 0.6.0 never set it.
+	// True if `trace_id` is a placeholder such as `N/A`, which names no trace.
 	IsTraceIdPlaceholder bool `protobuf:"varint,21,opt,name=is_trace_id_placeholder,json=isTraceIdPlaceholder,proto3" json:"is_trace_id_placeholder,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1162,11 +1160,10 @@ type SearchCount struct {
 	BucketStartMs *int64 `protobuf:"varint,2,opt,name=bucket_start_ms,json=bucketStartMs,proto3,oneof" json:"bucket_start_ms,omitempty"`
 	// The number of hits.
 	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields, and from
-	// brokers of version 0.3.0.
+	// The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields.
 	Condition string `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
-	// overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
+	// overlap.
 	BucketTotal uint64 `protobuf:"varint,5,opt,name=bucket_total,json=bucketTotal,proto3" json:"bucket_total,omitempty"`
 	// The result for each of `SearchCounting.statistics`.
 	Statistics []*SearchStatistic `protobuf:"bytes,6,rep,name=statistics,proto3" json:"statistics,omitempty"`
@@ -1467,21 +1464,19 @@ type SearchProgress struct {
 	Warnings []string `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Set in the last response of a count that omits series. This requires `SearchCounting.top` or `allow_cut`.
 	Cut *SearchCut `protobuf:"bytes,15,opt,name=cut,proto3" json:"cut,omitempty"`
-	// True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
-	// and misread `@pattern` and `===` in a query.
+	// True in every response. The clients of release 0.7.0 check it.
 	SupportsStatistics bool `protobuf:"varint,16,opt,name=supports_statistics,json=supportsStatistics,proto3" json:"supports_statistics,omitempty"`
-	// True in every response, except from brokers up to version 0.4.0. They ignore `SearchRequest.fields`, and misread `@route` and a
-	// count by `@pattern`.
+	// True in every response. The clients of release 0.7.0 check it.
 	SupportsDerivedFields bool `protobuf:"varint,17,opt,name=supports_derived_fields,json=supportsDerivedFields,proto3" json:"supports_derived_fields,omitempty"`
 	// The policies that may have dropped or sampled lines of the searched topics and time range. Show them even if there are hits.
 	RemovingPolicies []*RemovingPolicy `protobuf:"bytes,18,rep,name=removing_policies,json=removingPolicies,proto3" json:"removing_policies,omitempty"`
-	// True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has.
+	// True in every response. The clients of release 0.7.0 check it.
 	SupportsDuration bool `protobuf:"varint,19,opt,name=supports_duration,json=supportsDuration,proto3" json:"supports_duration,omitempty"`
-	// With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0.
+	// With `SearchRequest.count`, the number of hits that have been counted so far.
 	CountedHits uint64 `protobuf:"varint,20,opt,name=counted_hits,json=countedHits,proto3" json:"counted_hits,omitempty"`
 	// The request has `failed_spans_only`, and the search covers a topic that receives OTLP traces.
 	HidesSpans bool `protobuf:"varint,21,opt,name=hides_spans,json=hidesSpans,proto3" json:"hides_spans,omitempty"`
-	// True in every response, except from brokers up to version 0.6.0, which take @partition, @offset and @record for fields that no line has.
+	// True in every response. The clients of release 0.7.0 check it.
 	SupportsPositions bool `protobuf:"varint,22,opt,name=supports_positions,json=supportsPositions,proto3" json:"supports_positions,omitempty"`
 	// Sentences that do not put the result in doubt, such as how to make the search faster. `hints` includes them.
 	Notes         []string `protobuf:"bytes,23,rep,name=notes,proto3" json:"notes,omitempty"`

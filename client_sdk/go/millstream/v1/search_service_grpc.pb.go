@@ -53,7 +53,7 @@ type SearchServiceClient interface {
 	// that no line has gives no rows.
 	GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetTraceResponse], error)
 	// Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-	// errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+	// errors as `Search` does.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetUsageResponse], error)
 }
 
@@ -185,7 +185,7 @@ type SearchServiceServer interface {
 	// that no line has gives no rows.
 	GetTrace(*GetTraceRequest, grpc.ServerStreamingServer[GetTraceResponse]) error
 	// Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-	// errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+	// errors as `Search` does.
 	GetUsage(*GetUsageRequest, grpc.ServerStreamingServer[GetUsageResponse]) error
 	mustEmbedUnimplementedSearchServiceServer()
 }

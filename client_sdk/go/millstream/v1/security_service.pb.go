@@ -1255,8 +1255,8 @@ func (x *ProviderUser) GetExpiresAtMs() int64 {
 	return 0
 }
 
-// The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
-// on, the first single sign-on with a name binds it. An account that the provider has renamed has several names.
+// The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). The first single sign-on
+// with a name binds it. An account that the provider has renamed has several names.
 type ProviderAccount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user's name.
@@ -1782,15 +1782,15 @@ func (x *ListTokensResponse) GetTokens() []*Token {
 // A rule that allows or denies an operation. As a filter, an unset field matches every value.
 type Acl struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `User:NAME`, or `User:*` for all principals, including `User:ANONYMOUS`. From metadata version 14 on, `Group:NAME` names a group of
-	// users of the identity provider, which is unrelated to consumer groups.
+	// `User:NAME`, or `User:*` for all principals, including `User:ANONYMOUS`. `Group:NAME` names a group of users of the identity
+	// provider, which is unrelated to consumer groups.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// The client's IP address, or `*` for all addresses. In a new ACL, the default is `*`.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// The type of the resource.
 	ResourceType AclResourceType `protobuf:"varint,3,opt,name=resource_type,json=resourceType,proto3,enum=millstream.v1.AclResourceType" json:"resource_type,omitempty"`
-	// The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. From metadata version 10
-	// on, the LITERAL topic `@logs` stands for all log topics. A controller of version 0.4.0 accepts it, but it then applies to no topic.
+	// The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. The LITERAL topic `@logs`
+	// stands for all log topics.
 	ResourceName string `protobuf:"bytes,4,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
 	// In a new ACL, the default is LITERAL.
 	PatternType AclPatternType `protobuf:"varint,5,opt,name=pattern_type,json=patternType,proto3,enum=millstream.v1.AclPatternType" json:"pattern_type,omitempty"`

@@ -43,8 +43,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-// the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-// be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+// the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+// prepared.
 type SecurityServiceClient interface {
 	// Returns the principal that the node sees for this call. It needs no permission.
 	DescribeCaller(ctx context.Context, in *DescribeCallerRequest, opts ...grpc.CallOption) (*DescribeCallerResponse, error)
@@ -245,8 +245,8 @@ func (c *securityServiceClient) ListQuotas(ctx context.Context, in *ListQuotasRe
 // for forward compatibility.
 //
 // Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-// the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-// be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+// the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+// prepared.
 type SecurityServiceServer interface {
 	// Returns the principal that the node sees for this call. It needs no permission.
 	DescribeCaller(context.Context, *DescribeCallerRequest) (*DescribeCallerResponse, error)

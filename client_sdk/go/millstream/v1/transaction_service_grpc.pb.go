@@ -34,8 +34,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-// the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+// Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+// transactional id.
 //
 // A transactional producer works as follows:
 //  1. It calls `InitTransactions` once, and receives a producer id and an epoch.
@@ -150,8 +150,8 @@ func (c *transactionServiceClient) AbortHangingTransaction(ctx context.Context, 
 // All implementations must embed UnimplementedTransactionServiceServer
 // for forward compatibility.
 //
-// Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-// the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+// Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+// transactional id.
 //
 // A transactional producer works as follows:
 //  1. It calls `InitTransactions` once, and receives a producer id and an epoch.

@@ -54,7 +54,7 @@ class _AlertKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AlertKind.V
 
 class AlertKind(_AlertKind, metaclass=_AlertKindEnumTypeWrapper):
     """The condition on which a rule fires. The first three kinds watch lines. HEALTH watches the cluster, and the others watch consumers, for
-    each group or queue and each of its topics separately. The kinds after NEW_PATTERN need metadata version 17.
+    each group or queue and each of its topics separately.
     """
 
 ALERT_KIND_UNSPECIFIED: AlertKind.ValueType  # 0
@@ -145,7 +145,7 @@ class _AlertDestinationKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_
     """A POST whose body is `AlertDestination.body_template` with the values of the notification."""
 
 class AlertDestinationKind(_AlertDestinationKind, metaclass=_AlertDestinationKindEnumTypeWrapper):
-    """The format of a destination's notifications. The kinds after ALERTMANAGER need metadata version 13."""
+    """The format of a destination's notifications."""
 
 ALERT_DESTINATION_KIND_UNSPECIFIED: AlertDestinationKind.ValueType  # 0
 """Invalid."""
@@ -300,16 +300,14 @@ class AlertRule(_message.Message):
     """A text for the people who are notified."""
     for_ms: _builtins.int
     """How long the condition must hold without interruption before a group fires, milliseconds. Zero: it fires at once. Not for
-    NEW_PATTERN. This field and the next two need metadata version 13.
+    NEW_PATTERN.
     """
     keep_firing_ms: _builtins.int
     """How long the condition must be absent without interruption before a group resolves, milliseconds. Zero: it resolves at once."""
     remind_ms: _builtins.int
     """The time between two reminders of a group that keeps firing, milliseconds; at least a minute. Zero: no reminders."""
     exact_above: _builtins.str
-    """The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double.
-    It needs metadata version 17.
-    """
+    """The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`. A rule on consumers without topics watches all topics. Not for HEALTH."""
@@ -400,7 +398,7 @@ class Alert(_message.Message):
     editable: _builtins.bool
     """True if the caller may change, mute and delete the rule."""
     revision: _builtins.int
-    """Increases with every change except a mute, also if the rule is deleted and recreated. Zero before metadata version 16."""
+    """Increases with every change except a mute, also if the rule is deleted and recreated."""
     @_builtins.property
     def rule(self) -> Global___AlertRule:
         """The definition, with its defaults filled in."""
@@ -552,7 +550,7 @@ class AlertFiring(_message.Message):
     """A query that finds the lines of the group."""
     lines_since_ms: _builtins.int
     """A search from this time on finds all lines of the period, milliseconds since 1970 UTC. It allows for long spans and wrong clocks, whose
-    timestamps lie outside the rule's windows. Zero before version 0.6.0.
+    timestamps lie outside the rule's windows.
     """
     lines_until_ms: _builtins.int
     """The end of that search. Zero: it has no end."""
@@ -1474,9 +1472,7 @@ class ListAlertDestinationsResponse(_message.Message):
 
     @_builtins.property
     def revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated. Zero before
-        metadata version 16.
-        """
+        """The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated."""
 
     def __init__(
         self,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class AlertServiceStub:
-    """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages alert rules. Every broker serves every call.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
     it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.
@@ -95,7 +95,7 @@ class AlertServiceStub:
 
 
 class AlertServiceServicer:
-    """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages alert rules. Every broker serves every call.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
     it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.
@@ -239,7 +239,7 @@ def add_AlertServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AlertService:
-    """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages alert rules. Every broker serves every call.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
     it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class AlertServiceStub:
-    """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages alert rules. Every broker serves every call.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
     it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.
@@ -68,7 +68,7 @@ class AlertServiceStub:
 
 @_typing.type_check_only
 class AlertServiceAsyncStub(AlertServiceStub):
-    """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages alert rules. Every broker serves every call.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
     it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.
@@ -105,7 +105,7 @@ class AlertServiceAsyncStub(AlertServiceStub):
     """Sends a test notification to a destination. Only for administrators."""
 
 class AlertServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages alert rules. Every broker serves every call.
 
     A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
     it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.

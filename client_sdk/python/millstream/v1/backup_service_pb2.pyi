@@ -124,7 +124,7 @@ class BeginBackupResponse(_message.Message):
     stale_partition_count: _builtins.int
     """For the continuous backup, the number of partitions that could not be backed up."""
     sequence: _builtins.int
-    """For the continuous backup, the sequence number of its point. Zero: it has none, or the broker is older than 0.6.0."""
+    """For the continuous backup, the sequence number of its point. Zero: it has none."""
     def __init__(
         self,
         *,

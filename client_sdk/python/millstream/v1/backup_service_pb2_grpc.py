@@ -26,9 +26,8 @@ if _version_not_supported:
 
 
 class BackupServiceStub:
-    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-    cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-    tools should interpret them.
+    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+    documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 
     Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
     no longer has the captured log.
@@ -78,9 +77,8 @@ class BackupServiceStub:
 
 
 class BackupServiceServicer:
-    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-    cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-    tools should interpret them.
+    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+    documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 
     Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
     no longer has the captured log.
@@ -183,9 +181,8 @@ def add_BackupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class BackupService:
-    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-    cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-    tools should interpret them.
+    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+    documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 
     Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
     no longer has the captured log.

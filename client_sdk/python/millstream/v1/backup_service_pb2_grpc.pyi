@@ -27,9 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class BackupServiceStub:
-    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-    cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-    tools should interpret them.
+    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+    documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 
     Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
     no longer has the captured log.
@@ -58,9 +57,8 @@ class BackupServiceStub:
 
 @_typing.type_check_only
 class BackupServiceAsyncStub(BackupServiceStub):
-    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-    cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-    tools should interpret them.
+    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+    documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 
     Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
     no longer has the captured log.
@@ -85,9 +83,8 @@ class BackupServiceAsyncStub(BackupServiceStub):
     """
 
 class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
-    cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
-    tools should interpret them.
+    """Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+    documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
 
     Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
     no longer has the captured log.

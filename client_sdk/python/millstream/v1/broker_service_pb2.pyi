@@ -574,9 +574,7 @@ class FetchedPartition(_message.Message):
     retry: _errors_pb2.RetryAdvice.ValueType
     """Whether to retry. Unset on success."""
     cost_bytes: _builtins.int
-    """The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches. If it is zero although
-    there are batches, the broker predates this field, and used the amount that `FetchRequest.credit_bytes` defines.
-    """
+    """The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches."""
     nearest_replica_id: _builtins.int
     """Node id of an in-sync replica in the rack given by `FetchSettings.rack`. The leader sets it in the first push for a position.
     The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
@@ -871,7 +869,7 @@ class SubscribeRequest(_message.Message):
     isolation_level: Global___IsolationLevel.ValueType
     """Which records of transactions to read."""
     report_gaps: _builtins.bool
-    """Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this."""
+    """Also send messages with `SubscribeResponse.gap`."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Partition numbers. Empty: all partitions."""
@@ -1493,7 +1491,7 @@ class LogDirPartition(_message.Message):
     offline_reason: _builtins.str
     """Why the log is offline. Empty: it is online."""
     last_epoch: _builtins.int
-    """The latest leader epoch in the log, or 0 if the log has none. Unset: the broker is older than 0.5.0."""
+    """The latest leader epoch in the log, or 0 if the log has none."""
     def __init__(
         self,
         *,

@@ -290,9 +290,7 @@ class DeleteDashboardRequest(_message.Message):
     name: _builtins.str
     """Name of the dashboard."""
     revision: _builtins.int
-    """Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition. Version 0.5.0 lists revisions, but
-    ignores this field.
-    """
+    """Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition."""
     def __init__(
         self,
         *,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class DashboardServiceStub:
-    """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+    """Manages dashboards. Every broker serves every call.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
     the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.
@@ -56,7 +56,7 @@ class DashboardServiceStub:
 
 
 class DashboardServiceServicer:
-    """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+    """Manages dashboards. Every broker serves every call.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
     the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.
@@ -110,7 +110,7 @@ def add_DashboardServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class DashboardService:
-    """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+    """Manages dashboards. Every broker serves every call.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
     the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class DashboardServiceStub:
-    """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+    """Manages dashboards. Every broker serves every call.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
     the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.
@@ -46,7 +46,7 @@ class DashboardServiceStub:
 
 @_typing.type_check_only
 class DashboardServiceAsyncStub(DashboardServiceStub):
-    """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+    """Manages dashboards. Every broker serves every call.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
     the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.
@@ -61,7 +61,7 @@ class DashboardServiceAsyncStub(DashboardServiceStub):
     """Lists the visible dashboards."""
 
 class DashboardServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+    """Manages dashboards. Every broker serves every call.
 
     A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
     the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.

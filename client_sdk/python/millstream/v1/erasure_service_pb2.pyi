@@ -146,9 +146,9 @@ class ErasurePlan(_message.Message):
     alert_count: _builtins.int
     """Number of records in the alert topics whose group values match the query. They are erased too."""
     further_record_count: _builtins.int
-    """Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them."""
+    """Number of further records that `anywhere` would match."""
     includes_dead_letters: _builtins.bool
-    """True if `include_dead_letters` was applied. Brokers before version 0.6.0 ignore it."""
+    """True if `include_dead_letters` was applied."""
     misses_schema_versions: _builtins.bool
     """True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
     `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
@@ -243,7 +243,7 @@ class EraseRequest(_message.Message):
     plan_id: _builtins.bytes
     """`ErasurePlan.plan_id`."""
     anywhere: _builtins.bool
-    """As in the plan's request. Version 0.4.0 ignores it there, but rejects it here."""
+    """As in the plan's request."""
     ignore_schema_versions: _builtins.bool
     """Erase despite `ErasurePlan.misses_schema_versions`."""
     @_builtins.property
@@ -367,7 +367,9 @@ class ErasureStatus(_message.Message):
     restored_backup: _builtins.str
     """URL of the backup that the cluster was restored from, if that backup is older than the erasure."""
     missed_alerts: _builtins.bool
-    """True if a broker of version 0.4.0 lost the query before it had erased the alert groups. Only a new erasure can remove them."""
+    """True for an erasure that release 0.4.0 stored, if a broker lost the query before it had erased the alert groups. Only a new
+    erasure can remove them.
+    """
     is_inherited: _builtins.bool
     """True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here."""
     old_versions_url: _builtins.str

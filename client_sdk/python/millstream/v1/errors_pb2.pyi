@@ -376,7 +376,7 @@ class _RetryAdvice:
 class _RetryAdviceEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RetryAdvice.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     RETRY_ADVICE_UNSPECIFIED: _RetryAdvice.ValueType  # 0
-    """Nothing failed, or the server predates this enum. In the second case, rely on the reason."""
+    """Nothing failed. If something did, rely on the reason."""
     RETRY_ADVICE_NEVER: _RetryAdvice.ValueType  # 1
     """The same request would fail again."""
     RETRY_ADVICE_LATER: _RetryAdvice.ValueType  # 2
@@ -395,7 +395,7 @@ class RetryAdvice(_RetryAdvice, metaclass=_RetryAdviceEnumTypeWrapper):
     """
 
 RETRY_ADVICE_UNSPECIFIED: RetryAdvice.ValueType  # 0
-"""Nothing failed, or the server predates this enum. In the second case, rely on the reason."""
+"""Nothing failed. If something did, rely on the reason."""
 RETRY_ADVICE_NEVER: RetryAdvice.ValueType  # 1
 """The same request would fail again."""
 RETRY_ADVICE_LATER: RetryAdvice.ValueType  # 2

@@ -114,7 +114,7 @@ class _ConsumptionStatusEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Con
     DESCRIPTOR: _descriptor.EnumDescriptor
     CONSUMPTION_STATUS_UNSPECIFIED: _ConsumptionStatus.ValueType  # 0
     """Unknown: the partition has no leader, the group has no committed offset, or the coordinator has not watched long enough, for
-    example after a failover. A stuck partition may still be stuck. Coordinators before version 0.7.0 report only this status.
+    example after a failover. A stuck partition may still be stuck.
     """
     CONSUMPTION_STATUS_KEEPING_UP: _ConsumptionStatus.ValueType  # 1
     """No record has waited for longer than a fifth of `group.stuck.timeout.ms`."""
@@ -136,7 +136,7 @@ class ConsumptionStatus(_ConsumptionStatus, metaclass=_ConsumptionStatusEnumType
 
 CONSUMPTION_STATUS_UNSPECIFIED: ConsumptionStatus.ValueType  # 0
 """Unknown: the partition has no leader, the group has no committed offset, or the coordinator has not watched long enough, for
-example after a failover. A stuck partition may still be stuck. Coordinators before version 0.7.0 report only this status.
+example after a failover. A stuck partition may still be stuck.
 """
 CONSUMPTION_STATUS_KEEPING_UP: ConsumptionStatus.ValueType  # 1
 """No record has waited for longer than a fifth of `group.stuck.timeout.ms`."""
@@ -668,8 +668,7 @@ class OffsetCommit(_message.Message):
     """
     rewind: _builtins.bool
     """True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition.
-    `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one. Coordinators before version 0.7.0
-    ignore this field, and reject a lower offset.
+    `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one.
     """
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetRange]:
@@ -885,7 +884,7 @@ class CommitOffsetsRequest(_message.Message):
     @_builtins.property
     def renewed(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
         """Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
-        begins again. Send them every 15 seconds. Coordinators before version 0.7.0 ignore this field.
+        begins again. Send them every 15 seconds.
         """
 
     def __init__(
@@ -1888,9 +1887,7 @@ class GroupLag(_message.Message):
 
     @_builtins.property
     def worst_partition(self) -> Global___PartitionLag:
-        """The partition with that status whose records have waited longest. Unset: the group has no partitions, or its coordinator is
-        older than version 0.7.0.
-        """
+        """The partition with that status whose records have waited longest. Unset: the group has no partitions."""
 
     @_builtins.property
     def uncommitted_partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionLag]:

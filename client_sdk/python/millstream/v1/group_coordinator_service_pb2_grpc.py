@@ -165,7 +165,7 @@ class GroupCoordinatorServiceServicer:
         member of a classic group is removed, and joins again. Any other member keeps its other partitions.
 
         With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-        forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+        forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -72,7 +72,7 @@ class GroupCoordinatorServiceStub:
     member of a classic group is removed, and joins again. Any other member keeps its other partitions.
 
     With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-    forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+    forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
     """
     SkipRecord: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.SkipRecordRequest, _group_coordinator_service_pb2.SkipRecordResponse]
     """Moves the committed offset of one partition past a record, as `ResetPartition` does. This also passes over the uncommitted
@@ -136,7 +136,7 @@ class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
     member of a classic group is removed, and joins again. Any other member keeps its other partitions.
 
     With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-    forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+    forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
     """
     SkipRecord: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.SkipRecordRequest, _group_coordinator_service_pb2.SkipRecordResponse]  # type: ignore[assignment]
     """Moves the committed offset of one partition past a record, as `ResetPartition` does. This also passes over the uncommitted
@@ -233,7 +233,7 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         member of a classic group is removed, and joins again. Any other member keeps its other partitions.
 
         With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-        forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+        forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
         """
 
     @_abc_1.abstractmethod

@@ -27,8 +27,8 @@ if _version_not_supported:
 
 class LoginServiceStub:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-    fail with UNSUPPORTED before that, and on a node without single sign-on.
+    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+    without single sign-on.
     """
 
     def __init__(self, channel):
@@ -61,8 +61,8 @@ class LoginServiceStub:
 
 class LoginServiceServicer:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-    fail with UNSUPPORTED before that, and on a node without single sign-on.
+    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+    without single sign-on.
     """
 
     def DescribeLogin(self, request, context):
@@ -126,8 +126,8 @@ def add_LoginServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class LoginService:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-    fail with UNSUPPORTED before that, and on a node without single sign-on.
+    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+    without single sign-on.
     """
 
     @staticmethod

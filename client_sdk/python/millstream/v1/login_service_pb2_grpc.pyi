@@ -28,8 +28,8 @@ GRPC_VERSION: str
 
 class LoginServiceStub:
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-    fail with UNSUPPORTED before that, and on a node without single sign-on.
+    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+    without single sign-on.
     """
 
     @_typing.overload
@@ -48,8 +48,8 @@ class LoginServiceStub:
 @_typing.type_check_only
 class LoginServiceAsyncStub(LoginServiceStub):
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-    fail with UNSUPPORTED before that, and on a node without single sign-on.
+    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+    without single sign-on.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -64,8 +64,8 @@ class LoginServiceAsyncStub(LoginServiceStub):
 
 class LoginServiceServicer(metaclass=_abc_1.ABCMeta):
     """Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
-    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
-    fail with UNSUPPORTED before that, and on a node without single sign-on.
+    login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+    without single sign-on.
     """
 
     @_abc_1.abstractmethod

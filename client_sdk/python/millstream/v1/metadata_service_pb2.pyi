@@ -55,7 +55,7 @@ class _KeyPartitioner:
 class _KeyPartitionerEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_KeyPartitioner.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     KEY_PARTITIONER_UNSPECIFIED: _KeyPartitioner.ValueType  # 0
-    """The server predates this field. Use `KEY_PARTITIONER_CRC32`."""
+    """Brokers never send this value. Treat it as `KEY_PARTITIONER_CRC32`."""
     KEY_PARTITIONER_CRC32: _KeyPartitioner.ValueType  # 1
     """The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
     gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
@@ -72,7 +72,7 @@ class KeyPartitioner(_KeyPartitioner, metaclass=_KeyPartitionerEnumTypeWrapper):
     """
 
 KEY_PARTITIONER_UNSPECIFIED: KeyPartitioner.ValueType  # 0
-"""The server predates this field. Use `KEY_PARTITIONER_CRC32`."""
+"""Brokers never send this value. Treat it as `KEY_PARTITIONER_CRC32`."""
 KEY_PARTITIONER_CRC32: KeyPartitioner.ValueType  # 1
 """The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
 gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
@@ -1393,9 +1393,7 @@ class DescribeQuorumResponse(_message.Message):
     commit_index: _builtins.int
     """Index of the last committed entry."""
     metadata_version: _builtins.int
-    """The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
-    release 0.2.0 or older.
-    """
+    """The cluster's metadata version, which enables new metadata commands and stored formats."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuorumNode]:
         """The voters."""
@@ -1504,7 +1502,7 @@ class QuorumNode(_message.Message):
     connected: _builtins.bool
     """True if the responding node is this voter or is connected to it."""
     version: _builtins.str
-    """Version of the voter's software. Empty: unknown, which is always the case for version 0.1.0."""
+    """Version of the voter's software. Empty: unknown."""
     def __init__(
         self,
         *,

@@ -253,8 +253,8 @@ class MetadataServiceServicer:
 
     def AlterQuorum(self, request, context):
         """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-        NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-        UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+        NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+        UNKNOWN_NODE for a move of a node that is not a member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -307,8 +307,7 @@ class MetadataServiceServicer:
 
     def ConfirmRetention(self, request, context):
         """Applies the lower default retention with which the nodes were started, and so deletes records.
-        `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-        UNSUPPORTED below metadata version 6.
+        `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -68,8 +68,8 @@ class MetadataServiceStub:
     """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
     AlterQuorum: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterQuorumRequest, _metadata_service_pb2.AlterQuorumResponse]
     """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-    NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-    UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+    NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+    UNKNOWN_NODE for a move of a node that is not a member.
     """
     UnregisterNode: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.UnregisterNodeRequest, _metadata_service_pb2.UnregisterNodeResponse]
     """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
@@ -91,8 +91,7 @@ class MetadataServiceStub:
     """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
     ConfirmRetention: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.ConfirmRetentionRequest, _metadata_service_pb2.ConfirmRetentionResponse]
     """Applies the lower default retention with which the nodes were started, and so deletes records.
-    `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-    UNSUPPORTED below metadata version 6.
+    `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
     """
     AcceptClock: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AcceptClockRequest, _metadata_service_pb2.AcceptClockResponse]
     """Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
@@ -139,8 +138,8 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
     AlterQuorum: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterQuorumRequest, _metadata_service_pb2.AlterQuorumResponse]  # type: ignore[assignment]
     """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-    NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-    UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+    NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+    UNKNOWN_NODE for a move of a node that is not a member.
     """
     UnregisterNode: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.UnregisterNodeRequest, _metadata_service_pb2.UnregisterNodeResponse]  # type: ignore[assignment]
     """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
@@ -162,8 +161,7 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
     ConfirmRetention: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.ConfirmRetentionRequest, _metadata_service_pb2.ConfirmRetentionResponse]  # type: ignore[assignment]
     """Applies the lower default retention with which the nodes were started, and so deletes records.
-    `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-    UNSUPPORTED below metadata version 6.
+    `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
     """
     AcceptClock: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AcceptClockRequest, _metadata_service_pb2.AcceptClockResponse]  # type: ignore[assignment]
     """Confirms that the clock is right after a jump that the cluster could not verify. The jump then counts as time that has passed,
@@ -291,8 +289,8 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.AlterQuorumResponse, _abc.Awaitable[_metadata_service_pb2.AlterQuorumResponse]]:
         """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-        NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-        UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+        NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+        UNKNOWN_NODE for a move of a node that is not a member.
         """
 
     @_abc_1.abstractmethod
@@ -356,8 +354,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.ConfirmRetentionResponse, _abc.Awaitable[_metadata_service_pb2.ConfirmRetentionResponse]]:
         """Applies the lower default retention with which the nodes were started, and so deletes records.
-        `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-        UNSUPPORTED below metadata version 6.
+        `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
         """
 
     @_abc_1.abstractmethod

@@ -118,7 +118,7 @@ class DescribeHealthResponse(_message.Message):
     partition_count: _builtins.int
     """Number of partitions of those topics."""
     broker_count: _builtins.int
-    """Number of brokers that are up. Brokers of version 0.3.0 leave this count and the following ones unset."""
+    """Number of brokers that are up."""
     coordinator_count: _builtins.int
     """Number of coordinators that are up."""
     leaderless_partition_count: _builtins.int
@@ -189,9 +189,7 @@ class HealthFinding(_message.Message):
     advisory: _builtins.bool
     """True if nothing has failed: the nodes work, but a setting, for example, needs attention."""
     code: _builtins.str
-    """The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes. Brokers of
-    version 0.3.0 leave it empty.
-    """
+    """The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes."""
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Ids of the nodes at fault. Empty if the problem is not that of a node."""

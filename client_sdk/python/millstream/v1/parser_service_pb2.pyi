@@ -154,7 +154,7 @@ class StoredParser(_message.Message):
     rule: _builtins.str
     """The compiled definition, with which brokers and `millstream ship` read lines. Its format is internal, and may change in any release."""
     revision: _builtins.int
-    """Increases with every change, also if the parser is deleted and recreated. Zero before metadata version 16."""
+    """Increases with every change, also if the parser is deleted and recreated."""
     @_builtins.property
     def parser(self) -> Global___Parser:
         """The definition, with its defaults filled in."""

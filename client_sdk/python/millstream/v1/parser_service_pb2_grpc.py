@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ParserServiceStub:
-    """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+    """Manages parsers. Every broker serves every call.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
     its fields, the change also needs the permission to change that policy.
@@ -61,7 +61,7 @@ class ParserServiceStub:
 
 
 class ParserServiceServicer:
-    """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+    """Manages parsers. Every broker serves every call.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
     its fields, the change also needs the permission to change that policy.
@@ -128,7 +128,7 @@ def add_ParserServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ParserService:
-    """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+    """Manages parsers. Every broker serves every call.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
     its fields, the change also needs the permission to change that policy.

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ParserServiceStub:
-    """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+    """Manages parsers. Every broker serves every call.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
     its fields, the change also needs the permission to change that policy.
@@ -50,7 +50,7 @@ class ParserServiceStub:
 
 @_typing.type_check_only
 class ParserServiceAsyncStub(ParserServiceStub):
-    """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+    """Manages parsers. Every broker serves every call.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
     its fields, the change also needs the permission to change that policy.
@@ -69,7 +69,7 @@ class ParserServiceAsyncStub(ParserServiceStub):
     """Tries a definition on the newest lines that meet its condition, with the permissions of the caller. It stores nothing."""
 
 class ParserServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+    """Manages parsers. Every broker serves every call.
 
     A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
     its fields, the change also needs the permission to change that policy.

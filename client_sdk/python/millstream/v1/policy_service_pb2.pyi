@@ -90,7 +90,7 @@ class MaskAction(_message.Message):
     """Append a keyed hash of the value to the replacement. The policy keeps its key until it is deleted."""
     pass_binary: _builtins.bool
     """A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
-    with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked. Needs metadata version 17.
+    with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked.
 
     A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
     other than whitespace and escape.
@@ -189,7 +189,7 @@ class StoredPolicy(_message.Message):
     reasons. Until the policy is confirmed or gets another condition, it removes and rejects no more, and masks no less, than before.
     """
     revision: _builtins.int
-    """Increases with every change, also if the policy is deleted and recreated. Zero before metadata version 16."""
+    """Increases with every change, also if the policy is deleted and recreated."""
     @_builtins.property
     def policy(self) -> Global___Policy:
         """The definition."""
@@ -205,7 +205,7 @@ class StoredPolicy(_message.Message):
     @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ways in which the policy may do more or less than intended. Each continues the words "The policy", such as "skips these
-        compacted topics: users". Empty from brokers of version 0.5.0.
+        compacted topics: users".
         """
 
     def __init__(
@@ -245,9 +245,7 @@ class PolicyCounts(_message.Message):
     size_bytes: _builtins.int
     """The size of their values as they were sent."""
     recent_error_lines: _builtins.int
-    """The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
-    do not count them.
-    """
+    """The number of records with `level>=error` that the current definition has removed in the last 15 minutes."""
     recent_rejected_records: _builtins.int
     """The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts."""
     recent_passed_records: _builtins.int
@@ -305,7 +303,7 @@ class ApplyPoliciesRequest(_message.Message):
     validate_only: _builtins.bool
     """Report the changes without making them."""
     confirm: _builtins.bool
-    """Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. Needs metadata version 16."""
+    """Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___Policy]:
         """The definitions."""

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class PolicyServiceStub:
-    """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+    """Manages policies. Every broker serves every call.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
     ALTER on every topic that it can select.
@@ -66,7 +66,7 @@ class PolicyServiceStub:
 
 
 class PolicyServiceServicer:
-    """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+    """Manages policies. Every broker serves every call.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
     ALTER on every topic that it can select.
@@ -146,7 +146,7 @@ def add_PolicyServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class PolicyService:
-    """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+    """Manages policies. Every broker serves every call.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
     ALTER on every topic that it can select.

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class PolicyServiceStub:
-    """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+    """Manages policies. Every broker serves every call.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
     ALTER on every topic that it can select.
@@ -54,7 +54,7 @@ class PolicyServiceStub:
 
 @_typing.type_check_only
 class PolicyServiceAsyncStub(PolicyServiceStub):
-    """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+    """Manages policies. Every broker serves every call.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
     ALTER on every topic that it can select.
@@ -77,7 +77,7 @@ class PolicyServiceAsyncStub(PolicyServiceStub):
     """
 
 class PolicyServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+    """Manages policies. Every broker serves every call.
 
     A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
     ALTER on every topic that it can select.

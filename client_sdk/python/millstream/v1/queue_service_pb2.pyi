@@ -336,8 +336,8 @@ class ReceiveRequest(_message.Message):
 
     @_builtins.property
     def topic_priorities(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records
-        of only one priority. Millstream 0.5.0 ignores this field.
+        """The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records of
+        only one priority.
         """
 
     def __init__(

@@ -52,9 +52,9 @@ class RestoreServiceServicer:
     """
 
     def RestoreTopic(self, request, context):
-        """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-        the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-        topic, and with UNSUPPORTED below metadata version 9.
+        """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+        background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+        topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

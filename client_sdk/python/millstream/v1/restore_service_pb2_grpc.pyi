@@ -34,9 +34,9 @@ class RestoreServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> RestoreServiceAsyncStub: ...
     RestoreTopic: _grpc.UnaryUnaryMultiCallable[_restore_service_pb2.RestoreTopicRequest, _restore_service_pb2.RestoreTopicResponse]
-    """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-    the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-    topic, and with UNSUPPORTED below metadata version 9.
+    """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+    background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+    topic.
     """
     DescribeRestores: _grpc.UnaryUnaryMultiCallable[_restore_service_pb2.DescribeRestoresRequest, _restore_service_pb2.DescribeRestoresResponse]
     """Lists the topics that still depend on a backup."""
@@ -47,9 +47,9 @@ class RestoreServiceAsyncStub(RestoreServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     RestoreTopic: _aio.UnaryUnaryMultiCallable[_restore_service_pb2.RestoreTopicRequest, _restore_service_pb2.RestoreTopicResponse]  # type: ignore[assignment]
-    """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-    the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-    topic, and with UNSUPPORTED below metadata version 9.
+    """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+    background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+    topic.
     """
     DescribeRestores: _aio.UnaryUnaryMultiCallable[_restore_service_pb2.DescribeRestoresRequest, _restore_service_pb2.DescribeRestoresResponse]  # type: ignore[assignment]
     """Lists the topics that still depend on a backup."""
@@ -63,9 +63,9 @@ class RestoreServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _restore_service_pb2.RestoreTopicRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_restore_service_pb2.RestoreTopicResponse, _abc.Awaitable[_restore_service_pb2.RestoreTopicResponse]]:
-        """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-        the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-        topic, and with UNSUPPORTED below metadata version 9.
+        """Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+        background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+        topic.
         """
 
     @_abc_1.abstractmethod

@@ -217,9 +217,7 @@ class ListSavedSearchesResponse(_message.Message):
 
     @_builtins.property
     def revisions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The revision of each search, by name. It increases with every change, also if the search is deleted and recreated. Zero before
-        metadata version 16.
-        """
+        """The revision of each search, by name. It increases with every change, also if the search is deleted and recreated."""
 
     def __init__(
         self,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class SavedSearchServiceStub:
-    """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages saved searches. Every broker serves every call.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
     may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
@@ -57,7 +57,7 @@ class SavedSearchServiceStub:
 
 
 class SavedSearchServiceServicer:
-    """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages saved searches. Every broker serves every call.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
     may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
@@ -112,7 +112,7 @@ def add_SavedSearchServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SavedSearchService:
-    """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages saved searches. Every broker serves every call.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
     may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class SavedSearchServiceStub:
-    """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages saved searches. Every broker serves every call.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
     may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
@@ -47,7 +47,7 @@ class SavedSearchServiceStub:
 
 @_typing.type_check_only
 class SavedSearchServiceAsyncStub(SavedSearchServiceStub):
-    """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages saved searches. Every broker serves every call.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
     may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
@@ -63,7 +63,7 @@ class SavedSearchServiceAsyncStub(SavedSearchServiceStub):
     """Lists the visible searches."""
 
 class SavedSearchServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+    """Manages saved searches. Every broker serves every call.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
     may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a

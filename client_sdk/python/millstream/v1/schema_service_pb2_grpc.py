@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class SchemaServiceStub:
-    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-    Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+    API.
 
     A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
     topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a
@@ -98,8 +98,8 @@ class SchemaServiceStub:
 
 
 class SchemaServiceServicer:
-    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-    Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+    API.
 
     A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
     topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a
@@ -244,8 +244,8 @@ def add_SchemaServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SchemaService:
-    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-    Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+    API.
 
     A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
     topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a

@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class SchemaServiceStub:
-    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-    Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+    API.
 
     A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
     topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a
@@ -69,8 +69,8 @@ class SchemaServiceStub:
 
 @_typing.type_check_only
 class SchemaServiceAsyncStub(SchemaServiceStub):
-    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-    Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+    API.
 
     A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
     topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a
@@ -107,8 +107,8 @@ class SchemaServiceAsyncStub(SchemaServiceStub):
     """
 
 class SchemaServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
-    Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+    """Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+    API.
 
     A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
     topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a

@@ -79,7 +79,7 @@ class ListPatternsRequest(_message.Message):
     problems: _builtins.bool
     """List problems: group only the errors, and fill `LogPattern.problem`. The lines and spans with one exception are one pattern, whatever
     their level. An error is listed as a consequence if another error of its trace explains it. Only errors that match the query are
-    compared. Version 0.6.0 ignores this field, and leaves `PatternSummary.has_problems` false.
+    compared.
     """
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -359,8 +359,8 @@ class PatternSummary(_message.Message):
     has_problems: _builtins.bool
     """The patterns are problems, as `ListPatternsRequest.problems` has asked."""
     unlinked_lines: _builtins.int
-    """The number of errors whose trace IDs could not be compared, because of the broker's memory or an older broker. Each counts as one
-    occurrence, and none is a consequence. `SearchProgress.warnings` reports them too.
+    """The number of errors whose trace IDs could not be compared, because of the broker's memory. Each counts as one occurrence, and
+    none is a consequence. `SearchProgress.warnings` reports them too.
     """
     def __init__(
         self,

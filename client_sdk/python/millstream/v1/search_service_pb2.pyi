@@ -74,15 +74,15 @@ class SearchRequest(_message.Message):
     interpret: _builtins.bool
     """Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return."""
     provisional: _builtins.bool
-    """With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it."""
+    """With `count`, set `SearchResponse.provisional_counts` while a long scan runs."""
     failed_spans_only: _builtins.bool
     """In the topics that receive OTLP traces, leave out the spans that did not fail. See `SearchProgress.hides_spans`."""
     skip_diagnosis: _builtins.bool
     """Omit the warnings about missing fields and the hints about an empty result, for which the search would have to read further lines."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
-        `@logs` stands for the patterns of the setting log.topics, and may select no topic. Version 0.3.0 takes it for a topic's name.
+        """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics. `@logs`
+        stands for the patterns of the setting log.topics, and may select no topic.
         """
 
     @_builtins.property
@@ -91,9 +91,7 @@ class SearchRequest(_message.Message):
 
     @_builtins.property
     def offsets(self) -> Global___SearchOffsets:
-        """Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
-        version 0.3.0 ignore it.
-        """
+        """Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`."""
 
     @_builtins.property
     def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -192,11 +190,10 @@ class SearchCounting(_message.Message):
     this. See `SearchProgress.cut`.
     """
     name_series: _builtins.bool
-    """Set `SearchCount.series`. Brokers up to version 0.5.0 ignore it."""
+    """Set `SearchCount.series`."""
     totals: _builtins.bool
     """With `interval_ms`, end the counts with groups for the whole time range, which have no `bucket_start_ms`: one for each returned
     series, and one without `values` for all hits. The latter is missing if the series overlap or did not all fit into memory.
-    Brokers up to version 0.6.0 ignore it.
     """
     @_builtins.property
     def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -206,7 +203,7 @@ class SearchCounting(_message.Message):
     def statistics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 16 statistics for each group: `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)`, `distinct(FIELD)`, `median(FIELD)`, or
         a percentile such as `p95(FIELD)` or `p99.9(FIELD)`. `occurrences(trace_id)` counts requests: the distinct IDs in a field, however
-        they are spelled, plus the lines without one. It needs metadata version 17.
+        they are spelled, plus the lines without one.
         """
 
     def __init__(
@@ -457,7 +454,7 @@ class SearchHit(_message.Message):
     """Name of the topic."""
     nanos: _builtins.int
     """The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
-    time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
+    time within that millisecond.
     """
     is_event: _builtins.bool
     """The value is read without the guesses for logs, because it has a schema or because of the topic's `search.mode`."""
@@ -471,8 +468,8 @@ class SearchHit(_message.Message):
 
     @_builtins.property
     def line(self) -> Global___LogLine:
-        """The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
-        and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
+        """The fields of the record. Set only with `SearchRequest.interpret`. It is unset if the hit would exceed 15 MiB with it. Show such a
+        record as plain text.
         """
 
     @_builtins.property
@@ -610,7 +607,7 @@ class LogLine(_message.Message):
     cause_frame: _builtins.str
     """As `exception_frame`, for the cause."""
     is_trace_id_placeholder: _builtins.bool
-    """True if `trace_id` is a placeholder such as `N/A`, which names no trace. Brokers of version 0.6.0 never set it."""
+    """True if `trace_id` is a placeholder such as `N/A`, which names no trace."""
     def __init__(
         self,
         *,
@@ -737,12 +734,10 @@ class SearchCount(_message.Message):
     count: _builtins.int
     """The number of hits."""
     condition: _builtins.str
-    """The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields, and from
-    brokers of version 0.3.0.
-    """
+    """The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields."""
     bucket_total: _builtins.int
     """The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
-    overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
+    overlap.
     """
     series: _builtins.str
     """With `SearchCounting.name_series`: an opaque name that all spellings of `values` share, for joining the results of several counts."""
@@ -923,21 +918,17 @@ class SearchProgress(_message.Message):
     until_ms: _builtins.int
     """`SearchRequest.until` as milliseconds since 1970 UTC."""
     supports_statistics: _builtins.bool
-    """True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
-    and misread `@pattern` and `===` in a query.
-    """
+    """True in every response. The clients of release 0.7.0 check it."""
     supports_derived_fields: _builtins.bool
-    """True in every response, except from brokers up to version 0.4.0. They ignore `SearchRequest.fields`, and misread `@route` and a
-    count by `@pattern`.
-    """
+    """True in every response. The clients of release 0.7.0 check it."""
     supports_duration: _builtins.bool
-    """True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has."""
+    """True in every response. The clients of release 0.7.0 check it."""
     counted_hits: _builtins.int
-    """With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0."""
+    """With `SearchRequest.count`, the number of hits that have been counted so far."""
     hides_spans: _builtins.bool
     """The request has `failed_spans_only`, and the search covers a topic that receives OTLP traces."""
     supports_positions: _builtins.bool
-    """True in every response, except from brokers up to version 0.6.0, which take @partition, @offset and @record for fields that no line has."""
+    """True in every response. The clients of release 0.7.0 check it."""
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:
         """The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and

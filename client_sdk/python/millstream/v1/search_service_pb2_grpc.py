@@ -110,7 +110,7 @@ class SearchServiceServicer:
 
     def GetUsage(self, request, context):
         """Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-        errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+        errors as `Search` does.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -61,7 +61,7 @@ class SearchServiceStub:
     """
     GetUsage: _grpc.UnaryStreamMultiCallable[_search_usage_pb2.GetUsageRequest, _search_service_pb2.GetUsageResponse]
     """Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-    errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+    errors as `Search` does.
     """
 
 @_typing.type_check_only
@@ -93,7 +93,7 @@ class SearchServiceAsyncStub(SearchServiceStub):
     """
     GetUsage: _aio.UnaryStreamMultiCallable[_search_usage_pb2.GetUsageRequest, _search_service_pb2.GetUsageResponse]  # type: ignore[assignment]
     """Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-    errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+    errors as `Search` does.
     """
 
 class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -152,7 +152,7 @@ class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_search_service_pb2.GetUsageResponse], _abc.AsyncIterator[_search_service_pb2.GetUsageResponse]]:
         """Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-        errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+        errors as `Search` does.
         """
 
 def add_SearchServiceServicer_to_server(servicer: SearchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

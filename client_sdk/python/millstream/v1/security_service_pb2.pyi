@@ -654,8 +654,8 @@ Global___ProviderUser: _TypeAlias = ProviderUser  # noqa: Y015
 
 @_typing.final
 class ProviderAccount(_message.Message):
-    """The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
-    on, the first single sign-on with a name binds it. An account that the provider has renamed has several names.
+    """The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). The first single sign-on
+    with a name binds it. An account that the provider has renamed has several names.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -926,16 +926,16 @@ class Acl(_message.Message):
     OPERATION_FIELD_NUMBER: _builtins.int
     PERMISSION_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
-    """`User:NAME`, or `User:*` for all principals, including `User:ANONYMOUS`. From metadata version 14 on, `Group:NAME` names a group of
-    users of the identity provider, which is unrelated to consumer groups.
+    """`User:NAME`, or `User:*` for all principals, including `User:ANONYMOUS`. `Group:NAME` names a group of users of the identity
+    provider, which is unrelated to consumer groups.
     """
     host: _builtins.str
     """The client's IP address, or `*` for all addresses. In a new ACL, the default is `*`."""
     resource_type: Global___AclResourceType.ValueType
     """The type of the resource."""
     resource_name: _builtins.str
-    """The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. From metadata version 10
-    on, the LITERAL topic `@logs` stands for all log topics. A controller of version 0.4.0 accepts it, but it then applies to no topic.
+    """The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. The LITERAL topic `@logs`
+    stands for all log topics.
     """
     pattern_type: Global___AclPatternType.ValueType
     """In a new ACL, the default is LITERAL."""

@@ -27,8 +27,8 @@ if _version_not_supported:
 
 class SecurityServiceStub:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-    be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+    prepared.
     """
 
     def __init__(self, channel):
@@ -116,8 +116,8 @@ class SecurityServiceStub:
 
 class SecurityServiceServicer:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-    be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+    prepared.
     """
 
     def DescribeCaller(self, request, context):
@@ -317,8 +317,8 @@ def add_SecurityServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class SecurityService:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-    be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+    prepared.
     """
 
     @staticmethod

@@ -28,8 +28,8 @@ GRPC_VERSION: str
 
 class SecurityServiceStub:
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-    be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+    prepared.
     """
 
     @_typing.overload
@@ -78,8 +78,8 @@ class SecurityServiceStub:
 @_typing.type_check_only
 class SecurityServiceAsyncStub(SecurityServiceStub):
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-    be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+    prepared.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -124,8 +124,8 @@ class SecurityServiceAsyncStub(SecurityServiceStub):
 
 class SecurityServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
-    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
-    be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+    the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+    prepared.
     """
 
     @_abc_1.abstractmethod

@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class TransactionServiceStub:
-    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-    the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+    transactional id.
 
     A transactional producer works as follows:
     1. It calls `InitTransactions` once, and receives a producer id and an epoch.
@@ -82,8 +82,8 @@ class TransactionServiceStub:
 
 
 class TransactionServiceServicer:
-    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-    the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+    transactional id.
 
     A transactional producer works as follows:
     1. It calls `InitTransactions` once, and receives a producer id and an epoch.
@@ -197,8 +197,8 @@ def add_TransactionServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TransactionService:
-    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-    the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+    transactional id.
 
     A transactional producer works as follows:
     1. It calls `InitTransactions` once, and receives a producer id and an epoch.

@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class TransactionServiceStub:
-    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-    the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+    transactional id.
 
     A transactional producer works as follows:
     1. It calls `InitTransactions` once, and receives a producer id and an epoch.
@@ -72,8 +72,8 @@ class TransactionServiceStub:
 
 @_typing.type_check_only
 class TransactionServiceAsyncStub(TransactionServiceStub):
-    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-    the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+    transactional id.
 
     A transactional producer works as follows:
     1. It calls `InitTransactions` once, and receives a producer id and an epoch.
@@ -113,8 +113,8 @@ class TransactionServiceAsyncStub(TransactionServiceStub):
     """
 
 class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
-    the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+    """Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+    transactional id.
 
     A transactional producer works as follows:
     1. It calls `InitTransactions` once, and receives a producer id and an epoch.

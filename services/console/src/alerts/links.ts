@@ -14,8 +14,8 @@ interface Search {
 }
 
 /**
- * The server knows the period of the lines. Version 0.5.0 does not, so its alerts link to the
- * windows that ended from `firstMs` to `lastMs`. A `lastMs` of zero means now.
+ * The server knows the period of the lines. Events that version 0.5.0 stored lack it, and link to
+ * the windows that ended from `firstMs` to `lastMs`. A `lastMs` of zero means now.
  */
 export function linesHref(
   search: Search,

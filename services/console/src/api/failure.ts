@@ -9,8 +9,6 @@ export interface Failure {
   message: string;
   /** True if the broker did not respond at all. */
   unreachable: boolean;
-  /** True if the broker is too old to know the call. */
-  unimplemented: boolean;
   /** True if the same call may succeed later. */
   retriable: boolean;
   /** True if a change may have taken effect despite the failure. */
@@ -46,7 +44,6 @@ export function failureOf(error: unknown): Failure {
     reason,
     message: unreachable ? "The broker does not respond." : sentence(status.rawMessage),
     unreachable,
-    unimplemented: status.code === Code.Unimplemented,
     retriable: unreachable || (advisesRetry && !FINAL.includes(reason)),
     indeterminate: unreachable || metadata.indeterminate === "true",
     details: metadata,

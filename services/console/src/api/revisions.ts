@@ -1,6 +1,6 @@
 /** Makes a change fail if its item was changed after the user began to edit it. */
 
-/** The revisions of a request. Version 0.5.0 lists none, and would reject an entry. */
+/** The revisions of a request. A new item has none. */
 export function revisionsOf(name: string, revision?: bigint): Record<string, bigint> {
   return revision ? { [name]: revision } : {};
 }

@@ -20,7 +20,6 @@ import { Problems } from "./results/summary";
 import { searchedTopics, useStartingTopics } from "./search/topics";
 import { useSearch } from "./search/use_search";
 import { ExampleSearch } from "./trace/example";
-import { traceIdIn } from "./trace/model";
 import { TraceDialog } from "./trace/trace_dialog";
 
 /** An address without parameters starts a search. Any other names all topics by naming none. */
@@ -86,7 +85,7 @@ function Search() {
       {trace && (
         <TraceDialog
           key={trace}
-          id={traceIdIn(trace)}
+          id={trace}
           timeMs={Number(params.get("at")) || 0}
           isExample={Boolean(exampleKind)}
           onClose={closeDialog}

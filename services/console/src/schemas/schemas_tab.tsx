@@ -29,13 +29,6 @@ export function SchemasTab({ topic, sources, seesSettings }: Props) {
   const query = useSubjects(topic);
   const failure = useFailure(query);
   const wanted = useRoute().params.get("subject");
-  if (failure?.unimplemented) {
-    return (
-      <Empty icon={FileBraces} title="This broker has no schema registry">
-        <p>Upgrade the cluster to store schemas.</p>
-      </Empty>
-    );
-  }
   if (failure?.reason === "PERMISSION_DENIED") return <NoAccess />;
   const requirements = seesSettings && <Requirements topic={topic} />;
   return (
@@ -173,7 +166,7 @@ function NoSchemas({ topic }: { topic: string }) {
   );
 }
 
-/** Says whether the topic rejects records without a schema. Older brokers lack the settings. */
+/** Says whether the topic rejects records without a schema. */
 function Requirements({ topic }: { topic: string }) {
   const entries = useSettings(topic).data?.entries;
   return (

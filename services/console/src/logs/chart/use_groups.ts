@@ -28,9 +28,6 @@ export async function* groupResponses(
     ...(asTable ? {} : { intervalMs: BigInt(axis.intervalMs), originMs: BigInt(axis.originMs) }),
   };
   for await (const { counts, progress } of call({ ...spec, count }, options)) {
-    // During an upgrade, a load balancer may choose a broker that ignores the statistic.
-    if (!progress?.supportsStatistics)
-      throw new Error("This broker is older than the console. Reload the page.");
     yield { counts, progress, axis };
   }
 }

@@ -45,12 +45,7 @@ export async function readAround(
     const request = { topics: [topic], offsets, interpret: true };
     for await (const response of search(request, { signal })) {
       checkResults(response.progress?.failures.filter(({ permanent }) => !permanent) ?? []);
-      for (const line of linesOf(response)) {
-        // During an upgrade, a load balancer may choose a broker that ignores `offsets`.
-        if (line.partition !== partition || line.offset < start || line.offset >= stop)
-          throw new Error("This broker is older than the console. Reload the page.");
-        lines.push(line);
-      }
+      for (const line of linesOf(response)) lines.push(line);
     }
   }
   lines.sort((a, b) => Number(a.offset - b.offset));

@@ -7,13 +7,11 @@ import type { Params } from "../../route";
 import { fineDuration } from "../../text/numbers";
 import { classOf } from "../model/levels";
 import { placeId, ROUTE } from "../model/line";
-import { unquoted } from "../model/query";
 import type { View } from "../model/view";
 
 const PASTED_ID = /^(?:trace_id=)?"?(?:00-)?([0-9a-f]{32})(?:-[0-9a-f]{16}-[0-9a-f]{2})?"?$/i;
 // Without its field, an id of 64 bits could as well be that of a span, or a number.
 const SHORT_ID = /^trace_id="?([0-9a-f]{12,31})"?$/i;
-const ID_TERM = /^(?:trace_id|request_id)=("(?:\\.|[^"\\])*"|\S+)/;
 const TYPICAL_DURATION = /^(?:p[\d.]+|median|avg|max)\(@duration_ms\)$/;
 export const SLOWEST = "slowest";
 
@@ -64,12 +62,6 @@ export function visibleEntries(entries: readonly Entry[], collapsed: ReadonlySet
  * normalizes it. */
 export function pastedTraceId(query: string): string | undefined {
   return (PASTED_ID.exec(query.trim()) ?? SHORT_ID.exec(query.trim()))?.[1]?.toLowerCase();
-}
-
-/** In the links of version 0.5.0, the parameter `trace` is a query that begins with the id. */
-export function traceIdIn(parameter: string): string {
-  const value = ID_TERM.exec(parameter)?.[1];
-  return value ? unquoted(value) : parameter;
 }
 
 /** Returns the parameter with which the lines of an error pattern open one of their traces. */

@@ -108,7 +108,7 @@ export type AlertRule = Message<"millstream.v1.AlertRule"> & {
 
   /**
    * How long the condition must hold without interruption before a group fires, milliseconds. Zero: it fires at once. Not for
-   * NEW_PATTERN. This field and the next two need metadata version 13.
+   * NEW_PATTERN.
    *
    * @generated from field: uint64 for_ms = 13;
    */
@@ -151,7 +151,6 @@ export type AlertRule = Message<"millstream.v1.AlertRule"> & {
 
   /**
    * The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double.
-   * It needs metadata version 17.
    *
    * @generated from field: string exact_above = 19;
    */
@@ -235,7 +234,7 @@ export type Alert = Message<"millstream.v1.Alert"> & {
   editable: boolean;
 
   /**
-   * Increases with every change except a mute, also if the rule is deleted and recreated. Zero before metadata version 16.
+   * Increases with every change except a mute, also if the rule is deleted and recreated.
    *
    * @generated from field: uint64 revision = 10;
    */
@@ -392,7 +391,7 @@ export type AlertFiring = Message<"millstream.v1.AlertFiring"> & {
 
   /**
    * A search from this time on finds all lines of the period, milliseconds since 1970 UTC. It allows for long spans and wrong clocks, whose
-   * timestamps lie outside the rule's windows. Zero before version 0.6.0.
+   * timestamps lie outside the rule's windows.
    *
    * @generated from field: int64 lines_since_ms = 6;
    */
@@ -1301,8 +1300,7 @@ export type ListAlertDestinationsResponse = Message<"millstream.v1.ListAlertDest
   destinations: AlertDestination[];
 
   /**
-   * The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated. Zero before
-   * metadata version 16.
+   * The revision of each destination, by name. It increases with every change, also if the destination is deleted and recreated.
    *
    * @generated from field: map<string, uint64> revisions = 2;
    */
@@ -1404,7 +1402,7 @@ export const TestAlertDestinationResponseSchema: GenMessage<TestAlertDestination
 
 /**
  * The condition on which a rule fires. The first three kinds watch lines. HEALTH watches the cluster, and the others watch consumers, for
- * each group or queue and each of its topics separately. The kinds after NEW_PATTERN need metadata version 17.
+ * each group or queue and each of its topics separately.
  *
  * @generated from enum millstream.v1.AlertKind
  */
@@ -1538,7 +1536,7 @@ export const AlertStateSchema: GenEnum<AlertState> = /*@__PURE__*/
   enumDesc(file_millstream_v1_alert_service, 1);
 
 /**
- * The format of a destination's notifications. The kinds after ALERTMANAGER need metadata version 13.
+ * The format of a destination's notifications.
  *
  * @generated from enum millstream.v1.AlertDestinationKind
  */
@@ -1717,7 +1715,7 @@ export const AlertEventKindSchema: GenEnum<AlertEventKind> = /*@__PURE__*/
   enumDesc(file_millstream_v1_alert_service, 4);
 
 /**
- * Manages alert rules. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+ * Manages alert rules. Every broker serves every call.
  *
  * A rule searches with the permissions of its owner. Only the owner and administrators, who have ALTER on the cluster, may change
  * it. It is also visible to callers who may read every topic that it can select. Other callers get UNKNOWN_RESOURCE.

@@ -119,7 +119,7 @@ export type BeginBackupResponse = Message<"millstream.v1.BeginBackupResponse"> &
   stalePartitionCount: number;
 
   /**
-   * For the continuous backup, the sequence number of its point. Zero: it has none, or the broker is older than 0.6.0.
+   * For the continuous backup, the sequence number of its point. Zero: it has none.
    *
    * @generated from field: uint64 sequence = 8;
    */
@@ -529,9 +529,8 @@ export const CapturedPartSchema: GenEnum<CapturedPart> = /*@__PURE__*/
   enumDesc(file_millstream_v1_backup_service, 0);
 
 /**
- * Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The
- * cluster needs metadata version 9. The JSON documents in these messages belong to the backup's format, and only Millstream's own
- * tools should interpret them.
+ * Takes backups. Every call needs ALTER on the cluster, because a backup has all records and the hashes of all credentials. The JSON
+ * documents in these messages belong to the backup's format, and only Millstream's own tools should interpret them.
  *
  * Any broker serves the first five calls. The others must go to the leader that the cut names, and fail with VERSION_CONFLICT if it
  * no longer has the captured log.

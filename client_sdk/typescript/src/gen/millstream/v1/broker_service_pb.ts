@@ -572,8 +572,7 @@ export type FetchedPartition = Message<"millstream.v1.FetchedPartition"> & {
   retry: RetryAdvice;
 
   /**
-   * The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches. If it is zero although
-   * there are batches, the broker predates this field, and used the amount that `FetchRequest.credit_bytes` defines.
+   * The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches.
    *
    * @generated from field: uint32 cost_bytes = 13;
    */
@@ -943,7 +942,7 @@ export type SubscribeRequest = Message<"millstream.v1.SubscribeRequest"> & {
   isolationLevel: IsolationLevel;
 
   /**
-   * Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this.
+   * Also send messages with `SubscribeResponse.gap`.
    *
    * @generated from field: bool report_gaps = 1000;
    */
@@ -1676,7 +1675,7 @@ export type LogDirPartition = Message<"millstream.v1.LogDirPartition"> & {
   offlineReason: string;
 
   /**
-   * The latest leader epoch in the log, or 0 if the log has none. Unset: the broker is older than 0.5.0.
+   * The latest leader epoch in the log, or 0 if the log has none.
    *
    * @generated from field: optional uint32 last_epoch = 10;
    */

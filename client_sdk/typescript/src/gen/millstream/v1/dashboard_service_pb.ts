@@ -294,8 +294,7 @@ export type DeleteDashboardRequest = Message<"millstream.v1.DeleteDashboardReque
   name: string;
 
   /**
-   * Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition. Version 0.5.0 lists revisions, but
-   * ignores this field.
+   * Fail with VERSION_CONFLICT unless the dashboard still has this revision. Zero: no condition.
    *
    * @generated from field: uint64 revision = 1000;
    */
@@ -436,7 +435,7 @@ export const DashboardPanelKindSchema: GenEnum<DashboardPanelKind> = /*@__PURE__
   enumDesc(file_millstream_v1_dashboard_service, 0);
 
 /**
- * Manages dashboards. Every broker serves every call. Changes need metadata version 14, and fail with UNSUPPORTED before that.
+ * Manages dashboards. Every broker serves every call.
  *
  * A dashboard grants nothing: its viewer runs the searches. Only its owner and administrators may change it. A panel is visible to
  * the callers who could see it as a search of `SavedSearchService`, and a dashboard to those who can see one of its searches.

@@ -164,7 +164,7 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   unscannedTopics: string[];
 
   /**
-   * Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them.
+   * Number of further records that `anywhere` would match.
    *
    * @generated from field: optional uint64 further_record_count = 8;
    */
@@ -179,7 +179,7 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   omittedDeadLetterTopics: string[];
 
   /**
-   * True if `include_dead_letters` was applied. Brokers before version 0.6.0 ignore it.
+   * True if `include_dead_letters` was applied.
    *
    * @generated from field: bool includes_dead_letters = 10;
    */
@@ -250,7 +250,7 @@ export type EraseRequest = Message<"millstream.v1.EraseRequest"> & {
   topics: string[];
 
   /**
-   * As in the plan's request. Version 0.4.0 ignores it there, but rejects it here.
+   * As in the plan's request.
    *
    * @generated from field: bool anywhere = 3;
    */
@@ -412,7 +412,8 @@ export type ErasureStatus = Message<"millstream.v1.ErasureStatus"> & {
   restoredBackup: string;
 
   /**
-   * True if a broker of version 0.4.0 lost the query before it had erased the alert groups. Only a new erasure can remove them.
+   * True for an erasure that release 0.4.0 stored, if a broker lost the query before it had erased the alert groups. Only a new
+   * erasure can remove them.
    *
    * @generated from field: bool missed_alerts = 11;
    */

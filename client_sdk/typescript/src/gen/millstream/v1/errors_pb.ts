@@ -599,7 +599,7 @@ export const ErrorReasonSchema: GenEnum<ErrorReason> = /*@__PURE__*/
  */
 export enum RetryAdvice {
   /**
-   * Nothing failed, or the server predates this enum. In the second case, rely on the reason.
+   * Nothing failed. If something did, rely on the reason.
    *
    * @generated from enum value: RETRY_ADVICE_UNSPECIFIED = 0;
    */

@@ -646,8 +646,7 @@ export type OffsetCommit = Message<"millstream.v1.OffsetCommit"> & {
 
   /**
    * True if the consumer has moved back on purpose, so that this offset replaces a higher one. A member must own the partition.
-   * `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one. Coordinators before version 0.7.0
-   * ignore this field, and reject a lower offset.
+   * `CommitOffsets` requires `generation`, and increments it, so later commits must name the next one.
    *
    * @generated from field: bool rewind = 1001;
    */
@@ -880,7 +879,7 @@ export type CommitOffsetsRequest = Message<"millstream.v1.CommitOffsetsRequest">
 
   /**
    * Partitions that the client is reading without being a member. Their committed offsets stay as they are, but their retention
-   * begins again. Send them every 15 seconds. Coordinators before version 0.7.0 ignore this field.
+   * begins again. Send them every 15 seconds.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions renewed = 1000;
    */
@@ -2005,8 +2004,7 @@ export type GroupLag = Message<"millstream.v1.GroupLag"> & {
   status: ConsumptionStatus;
 
   /**
-   * The partition with that status whose records have waited longest. Unset: the group has no partitions, or its coordinator is
-   * older than version 0.7.0.
+   * The partition with that status whose records have waited longest. Unset: the group has no partitions.
    *
    * @generated from field: millstream.v1.PartitionLag worst_partition = 10;
    */
@@ -2327,7 +2325,7 @@ export const GroupStateSchema: GenEnum<GroupState> = /*@__PURE__*/
 export enum ConsumptionStatus {
   /**
    * Unknown: the partition has no leader, the group has no committed offset, or the coordinator has not watched long enough, for
-   * example after a failover. A stuck partition may still be stuck. Coordinators before version 0.7.0 report only this status.
+   * example after a failover. A stuck partition may still be stuck.
    *
    * @generated from enum value: CONSUMPTION_STATUS_UNSPECIFIED = 0;
    */
@@ -2456,7 +2454,7 @@ export const GroupCoordinatorService: GenService<{
    * member of a classic group is removed, and joins again. Any other member keeps its other partitions.
    *
    * With `expected`, the call is safe to retry, and fails with INVALID_COMMIT_OFFSET if the committed offset has changed. A reset
-   * forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset. Requires metadata version 17.
+   * forward fails with UNSTABLE_OFFSET_COMMIT while an open transaction has a higher offset.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.ResetPartition
    */

@@ -229,8 +229,8 @@ export const EndSessionResponseSchema: GenMessage<EndSessionResponse> = /*@__PUR
 
 /**
  * Logs a person in at the cluster's identity provider, with the authorization code flow and PKCE. The client keeps the state of a
- * login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins need metadata version 14, and
- * fail with UNSUPPORTED before that, and on a node without single sign-on.
+ * login in progress, so each call may go to another node. Only `EndSession` needs credentials. Logins fail with UNSUPPORTED on a node
+ * without single sign-on.
  *
  * @generated from service millstream.v1.LoginService
  */

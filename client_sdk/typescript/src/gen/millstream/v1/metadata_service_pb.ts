@@ -1322,8 +1322,7 @@ export type DescribeQuorumResponse = Message<"millstream.v1.DescribeQuorumRespon
   nodes: QuorumNode[];
 
   /**
-   * The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
-   * release 0.2.0 or older.
+   * The cluster's metadata version, which enables new metadata commands and stored formats.
    *
    * @generated from field: uint32 metadata_version = 5;
    */
@@ -1449,7 +1448,7 @@ export type QuorumNode = Message<"millstream.v1.QuorumNode"> & {
   connected: boolean;
 
   /**
-   * Version of the voter's software. Empty: unknown, which is always the case for version 0.1.0.
+   * Version of the voter's software. Empty: unknown.
    *
    * @generated from field: string version = 6;
    */
@@ -2272,7 +2271,7 @@ export const NodeRoleSchema: GenEnum<NodeRole> = /*@__PURE__*/
  */
 export enum KeyPartitioner {
   /**
-   * The server predates this field. Use `KEY_PARTITIONER_CRC32`.
+   * Brokers never send this value. Treat it as `KEY_PARTITIONER_CRC32`.
    *
    * @generated from enum value: KEY_PARTITIONER_UNSPECIFIED = 0;
    */
@@ -2561,8 +2560,8 @@ export const MetadataService: GenService<{
   },
   /**
    * Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
-   * NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
-   * UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+   * NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, and with
+   * UNKNOWN_NODE for a move of a node that is not a member.
    *
    * @generated from rpc millstream.v1.MetadataService.AlterQuorum
    */
@@ -2636,8 +2635,7 @@ export const MetadataService: GenService<{
   },
   /**
    * Applies the lower default retention with which the nodes were started, and so deletes records.
-   * `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
-   * UNSUPPORTED below metadata version 6.
+   * `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values.
    *
    * @generated from rpc millstream.v1.MetadataService.ConfirmRetention
    */

@@ -64,7 +64,7 @@ export type DescribeHealthResponse = Message<"millstream.v1.DescribeHealthRespon
   partitionCount: number;
 
   /**
-   * Number of brokers that are up. Brokers of version 0.3.0 leave this count and the following ones unset.
+   * Number of brokers that are up.
    *
    * @generated from field: optional uint32 broker_count = 5;
    */
@@ -141,8 +141,7 @@ export type HealthFinding = Message<"millstream.v1.HealthFinding"> & {
   advisory: boolean;
 
   /**
-   * The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes. Brokers of
-   * version 0.3.0 leave it empty.
+   * The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes.
    *
    * @generated from field: string code = 5;
    */

@@ -136,7 +136,7 @@ export type StoredParser = Message<"millstream.v1.StoredParser"> & {
   rule: string;
 
   /**
-   * Increases with every change, also if the parser is deleted and recreated. Zero before metadata version 16.
+   * Increases with every change, also if the parser is deleted and recreated.
    *
    * @generated from field: uint64 revision = 7;
    */
@@ -593,7 +593,7 @@ export const ParserSyntaxSchema: GenEnum<ParserSyntax> = /*@__PURE__*/
   enumDesc(file_millstream_v1_parser_service, 0);
 
 /**
- * Manages parsers. Every broker serves every call. Changes need metadata version 11, and fail with UNSUPPORTED before that.
+ * Manages parsers. Every broker serves every call.
  *
  * A parser changes the fields that all users see, so changing it needs ALTER on every topic that it can select. If a policy reads one of
  * its fields, the change also needs the permission to change that policy.

@@ -120,7 +120,7 @@ export type MaskAction = Message<"millstream.v1.MaskAction"> & {
 
   /**
    * A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
-   * with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked. Needs metadata version 17.
+   * with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked.
    *
    * A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
    * other than whitespace and escape.
@@ -230,7 +230,7 @@ export type StoredPolicy = Message<"millstream.v1.StoredPolicy"> & {
   unconfirmed: boolean;
 
   /**
-   * Increases with every change, also if the policy is deleted and recreated. Zero before metadata version 16.
+   * Increases with every change, also if the policy is deleted and recreated.
    *
    * @generated from field: uint64 revision = 8;
    */
@@ -238,7 +238,7 @@ export type StoredPolicy = Message<"millstream.v1.StoredPolicy"> & {
 
   /**
    * The ways in which the policy may do more or less than intended. Each continues the words "The policy", such as "skips these
-   * compacted topics: users". Empty from brokers of version 0.5.0.
+   * compacted topics: users".
    *
    * @generated from field: repeated string risks = 9;
    */
@@ -273,8 +273,7 @@ export type PolicyCounts = Message<"millstream.v1.PolicyCounts"> & {
   sizeBytes: bigint;
 
   /**
-   * The number of records with `level>=error` that the current definition has removed in the last 15 minutes. Leaders of version 0.5.0
-   * do not count them.
+   * The number of records with `level>=error` that the current definition has removed in the last 15 minutes.
    *
    * @generated from field: uint64 recent_error_lines = 3;
    */
@@ -330,7 +329,7 @@ export type ApplyPoliciesRequest = Message<"millstream.v1.ApplyPoliciesRequest">
   validateOnly: boolean;
 
   /**
-   * Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. Needs metadata version 16.
+   * Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect.
    *
    * @generated from field: bool confirm = 4;
    */
@@ -765,7 +764,7 @@ export const HashValueResponseSchema: GenMessage<HashValueResponse> = /*@__PURE_
   messageDesc(file_millstream_v1_policy_service, 18);
 
 /**
- * Manages policies. Every broker serves every call. Changes need metadata version 12, and fail with UNSUPPORTED before that.
+ * Manages policies. Every broker serves every call.
  *
  * A partition's leader applies the policies before each append, whichever protocol the records arrive in. Changing a policy needs
  * ALTER on every topic that it can select.

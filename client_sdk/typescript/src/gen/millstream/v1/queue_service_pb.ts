@@ -293,8 +293,8 @@ export type ReceiveRequest = Message<"millstream.v1.ReceiveRequest"> & {
   completesBatch: boolean;
 
   /**
-   * The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records
-   * of only one priority. Millstream 0.5.0 ignores this field.
+   * The priority of each topic. Lower numbers are delivered first, and a topic that is not listed has 0. A response has records of
+   * only one priority.
    *
    * @generated from field: map<string, sint32> topic_priorities = 1000;
    */

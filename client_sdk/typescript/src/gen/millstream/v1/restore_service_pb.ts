@@ -232,9 +232,9 @@ export const RestoringTopicSchema: GenMessage<RestoringTopic> = /*@__PURE__*/
  */
 export const RestoreService: GenService<{
   /**
-   * Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in
-   * the background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, with UNKNOWN_RESOURCE if the backup lacks the
-   * topic, and with UNSUPPORTED below metadata version 9.
+   * Creates a topic from a backup, including its trimmed records. The topic is usable at once, and the brokers copy its records in the
+   * background. Only administrators may call it. Fails with TOPIC_ALREADY_EXISTS, and with UNKNOWN_RESOURCE if the backup lacks the
+   * topic.
    *
    * @generated from rpc millstream.v1.RestoreService.RestoreTopic
    */

@@ -213,8 +213,7 @@ export type ListSavedSearchesResponse = Message<"millstream.v1.ListSavedSearches
   searches: SavedSearch[];
 
   /**
-   * The revision of each search, by name. It increases with every change, also if the search is deleted and recreated. Zero before
-   * metadata version 16.
+   * The revision of each search, by name. It increases with every change, also if the search is deleted and recreated.
    *
    * @generated from field: map<string, uint64> revisions = 2;
    */
@@ -229,7 +228,7 @@ export const ListSavedSearchesResponseSchema: GenMessage<ListSavedSearchesRespon
   messageDesc(file_millstream_v1_saved_search_service, 6);
 
 /**
- * Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
+ * Manages saved searches. Every broker serves every call.
  *
  * Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
  * may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a

@@ -1155,8 +1155,8 @@ export const SchemaModeSchema: GenEnum<SchemaMode> = /*@__PURE__*/
   enumDesc(file_millstream_v1_schema_service, 2);
 
 /**
- * Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema
- * Registry API. Changes need metadata version 17, and fail with UNSUPPORTED before that.
+ * Stores schemas as the versions of *subjects*. Every broker serves every call, also through the routes of Confluent's Schema Registry
+ * API.
  *
  * A subject belongs to a topic, whose ACLs apply to it. The subjects `T-key`, `T-value` and `T-com.example.Record` belong to the
  * topic `T`. For any other subject, the ACLs of a topic with the subject's own name apply. READ or WRITE allows lookups of a

@@ -81,7 +81,7 @@ export type ListPatternsRequest = Message<"millstream.v1.ListPatternsRequest"> &
   /**
    * List problems: group only the errors, and fill `LogPattern.problem`. The lines and spans with one exception are one pattern, whatever
    * their level. An error is listed as a consequence if another error of its trace explains it. Only errors that match the query are
-   * compared. Version 0.6.0 ignores this field, and leaves `PatternSummary.has_problems` false.
+   * compared.
    *
    * @generated from field: bool problems = 9;
    */
@@ -442,8 +442,8 @@ export type PatternSummary = Message<"millstream.v1.PatternSummary"> & {
   hasProblems: boolean;
 
   /**
-   * The number of errors whose trace IDs could not be compared, because of the broker's memory or an older broker. Each counts as one
-   * occurrence, and none is a consequence. `SearchProgress.warnings` reports them too.
+   * The number of errors whose trace IDs could not be compared, because of the broker's memory. Each counts as one occurrence, and
+   * none is a consequence. `SearchProgress.warnings` reports them too.
    *
    * @generated from field: uint64 unlinked_lines = 8;
    */

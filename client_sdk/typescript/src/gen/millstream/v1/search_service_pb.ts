@@ -33,8 +33,8 @@ export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
  */
 export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
   /**
-   * Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
-   * `@logs` stands for the patterns of the setting log.topics, and may select no topic. Version 0.3.0 takes it for a topic's name.
+   * Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics. `@logs`
+   * stands for the patterns of the setting log.topics, and may select no topic.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -121,8 +121,7 @@ export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
   interpret: boolean;
 
   /**
-   * Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
-   * version 0.3.0 ignore it.
+   * Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`.
    *
    * @generated from field: millstream.v1.SearchOffsets offsets = 13;
    */
@@ -137,7 +136,7 @@ export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
   fields: string[];
 
   /**
-   * With `count`, set `SearchResponse.provisional_counts` while a long scan runs. Brokers up to version 0.5.0 ignore it.
+   * With `count`, set `SearchResponse.provisional_counts` while a long scan runs.
    *
    * @generated from field: bool provisional = 15;
    */
@@ -231,7 +230,7 @@ export type SearchCounting = Message<"millstream.v1.SearchCounting"> & {
   /**
    * Up to 16 statistics for each group: `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)`, `distinct(FIELD)`, `median(FIELD)`, or
    * a percentile such as `p95(FIELD)` or `p99.9(FIELD)`. `occurrences(trace_id)` counts requests: the distinct IDs in a field, however
-   * they are spelled, plus the lines without one. It needs metadata version 17.
+   * they are spelled, plus the lines without one.
    *
    * @generated from field: repeated string statistics = 4;
    */
@@ -260,7 +259,7 @@ export type SearchCounting = Message<"millstream.v1.SearchCounting"> & {
   allowCut: boolean;
 
   /**
-   * Set `SearchCount.series`. Brokers up to version 0.5.0 ignore it.
+   * Set `SearchCount.series`.
    *
    * @generated from field: bool name_series = 8;
    */
@@ -269,7 +268,6 @@ export type SearchCounting = Message<"millstream.v1.SearchCounting"> & {
   /**
    * With `interval_ms`, end the counts with groups for the whole time range, which have no `bucket_start_ms`: one for each returned
    * series, and one without `values` for all hits. The latter is missing if the series overlap or did not all fit into memory.
-   * Brokers up to version 0.6.0 ignore it.
    *
    * @generated from field: bool totals = 9;
    */
@@ -495,8 +493,8 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
   matches: string[];
 
   /**
-   * The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
-   * and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
+   * The fields of the record. Set only with `SearchRequest.interpret`. It is unset if the hit would exceed 15 MiB with it. Show such a
+   * record as plain text.
    *
    * @generated from field: millstream.v1.LogLine line = 4;
    */
@@ -504,7 +502,7 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
 
   /**
    * The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
-   * time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
+   * time within that millisecond.
    *
    * @generated from field: uint32 nanos = 5;
    */
@@ -730,7 +728,7 @@ export type LogLine = Message<"millstream.v1.LogLine"> & {
   causeFrame?: string | undefined;
 
   /**
-   * True if `trace_id` is a placeholder such as `N/A`, which names no trace. Brokers of version 0.6.0 never set it.
+   * True if `trace_id` is a placeholder such as `N/A`, which names no trace.
    *
    * @generated from field: bool is_trace_id_placeholder = 21;
    */
@@ -775,8 +773,7 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
   count: bigint;
 
   /**
-   * The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields, and from
-   * brokers of version 0.3.0.
+   * The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields.
    *
    * @generated from field: string condition = 4;
    */
@@ -784,7 +781,7 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
 
   /**
    * The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
-   * overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
+   * overlap.
    *
    * @generated from field: uint64 bucket_total = 5;
    */
@@ -1035,16 +1032,14 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
   cut?: SearchCut | undefined;
 
   /**
-   * True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
-   * and misread `@pattern` and `===` in a query.
+   * True in every response. The clients of release 0.7.0 check it.
    *
    * @generated from field: bool supports_statistics = 16;
    */
   supportsStatistics: boolean;
 
   /**
-   * True in every response, except from brokers up to version 0.4.0. They ignore `SearchRequest.fields`, and misread `@route` and a
-   * count by `@pattern`.
+   * True in every response. The clients of release 0.7.0 check it.
    *
    * @generated from field: bool supports_derived_fields = 17;
    */
@@ -1058,14 +1053,14 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
   removingPolicies: RemovingPolicy[];
 
   /**
-   * True in every response, except from brokers up to version 0.5.0, which take `@duration_ms` for a field that no line has.
+   * True in every response. The clients of release 0.7.0 check it.
    *
    * @generated from field: bool supports_duration = 19;
    */
   supportsDuration: boolean;
 
   /**
-   * With `SearchRequest.count`, the number of hits that have been counted so far. Zero from brokers up to version 0.5.0.
+   * With `SearchRequest.count`, the number of hits that have been counted so far.
    *
    * @generated from field: uint64 counted_hits = 20;
    */
@@ -1079,7 +1074,7 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
   hidesSpans: boolean;
 
   /**
-   * True in every response, except from brokers up to version 0.6.0, which take @partition, @offset and @record for fields that no line has.
+   * True in every response. The clients of release 0.7.0 check it.
    *
    * @generated from field: bool supports_positions = 22;
    */
@@ -1235,7 +1230,7 @@ export const SearchService: GenService<{
   },
   /**
    * Returns the lines and bytes per day for each value of a field, with their averages and trends. It reports progress, failures and
-   * errors as `Search` does. Brokers up to version 0.5.0 lack this call.
+   * errors as `Search` does.
    *
    * @generated from rpc millstream.v1.SearchService.GetUsage
    */

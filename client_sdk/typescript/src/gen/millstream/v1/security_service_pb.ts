@@ -497,8 +497,8 @@ export const ProviderUserSchema: GenMessage<ProviderUser> = /*@__PURE__*/
   messageDesc(file_millstream_v1_security_service, 15);
 
 /**
- * The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). From metadata version 16
- * on, the first single sign-on with a name binds it. An account that the provider has renamed has several names.
+ * The account at the identity provider to which a user name is bound (OpenID Connect Core 1.0, section 5.7). The first single sign-on
+ * with a name binds it. An account that the provider has renamed has several names.
  *
  * @generated from message millstream.v1.ProviderAccount
  */
@@ -780,8 +780,8 @@ export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PUR
  */
 export type Acl = Message<"millstream.v1.Acl"> & {
   /**
-   * `User:NAME`, or `User:*` for all principals, including `User:ANONYMOUS`. From metadata version 14 on, `Group:NAME` names a group of
-   * users of the identity provider, which is unrelated to consumer groups.
+   * `User:NAME`, or `User:*` for all principals, including `User:ANONYMOUS`. `Group:NAME` names a group of users of the identity
+   * provider, which is unrelated to consumer groups.
    *
    * @generated from field: string principal = 1;
    */
@@ -802,8 +802,8 @@ export type Acl = Message<"millstream.v1.Acl"> & {
   resourceType: AclResourceType;
 
   /**
-   * The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. From metadata version 10
-   * on, the LITERAL topic `@logs` stands for all log topics. A controller of version 0.4.0 accepts it, but it then applies to no topic.
+   * The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. The LITERAL topic `@logs`
+   * stands for all log topics.
    *
    * @generated from field: string resource_name = 4;
    */
@@ -1474,8 +1474,8 @@ export const AclPermissionSchema: GenEnum<AclPermission> = /*@__PURE__*/
 
 /**
  * Manages the credentials, ACLs and quotas of a cluster. Every node serves every call, and reads include every earlier change while
- * the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can
- * be prepared. Changes need metadata version 3, and fail with UNSUPPORTED before that.
+ * the node can reach the metadata quorum. The calls also work while authentication and authorization are off, so that a cluster can be
+ * prepared.
  *
  * @generated from service millstream.v1.SecurityService
  */

@@ -624,8 +624,8 @@ export const TransactionStateSchema: GenEnum<TransactionState> = /*@__PURE__*/
   enumDesc(file_millstream_v1_transaction_service, 0);
 
 /**
- * Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of
- * the transactional id. All calls that change something fail with UNSUPPORTED until the cluster has metadata version 5.
+ * Begins, ends and describes transactions. Every broker and coordinator accepts every call, and forwards it to the coordinator of the
+ * transactional id.
  *
  * A transactional producer works as follows:
  * 1. It calls `InitTransactions` once, and receives a producer id and an epoch.

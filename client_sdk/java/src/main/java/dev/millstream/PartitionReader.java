@@ -20,13 +20,7 @@ import java.util.Deque;
 import java.util.List;
 import java.util.Map;
 
-/**
- * Reads one partition of one topic id into a bounded buffer.
- *
- * <p>Older brokers go by the name, and would read a topic that was made again from the old offset.
- * So the broker is asked for the topic by id before the stream opens, and again after its first
- * message. Ids never come back: if both succeed, the stream reads the right topic.
- */
+/** Reads one partition of one topic id into a bounded buffer. */
 final class PartitionReader {
   /** In which topic, and after how many restores, a partition last had a position. */
   record Visit(ByteString topicId, int restores, Progress progress) {}
@@ -58,7 +52,6 @@ final class PartitionReader {
   private boolean tentative;
   private Call<?, ?> lookup;
   private Call<?, ?> stream;
-  private boolean confirmed;
   private boolean paused;
   private MillstreamException failure;
 
@@ -328,7 +321,6 @@ final class PartitionReader {
   }
 
   private void subscribe() {
-    confirmed = false;
     var request =
         SubscribeRequest.newBuilder()
             .setTopic(name.topic())
@@ -350,15 +342,6 @@ final class PartitionReader {
   }
 
   private void received(SubscribeResponse message) {
-    if (confirmed) {
-      keep(message);
-    } else {
-      listOffset(stream.address, EARLIEST, offset -> keep(message));
-    }
-  }
-
-  private void keep(SubscribeResponse message) {
-    confirmed = true;
     for (SubscribedRecord record : message.getRecordsList()) {
       buffer.add(record);
       bufferedBytes += record.getSerializedSize() + RECORD_OVERHEAD_BYTES;
@@ -379,11 +362,8 @@ final class PartitionReader {
   private void streamEnded(MillstreamException error) {
     paused = false;
     if (error.is("OFFSET_OUT_OF_RANGE")) {
+      // Without an epoch, the next attempt checks the offset before it opens a stream.
       lastEpoch = null;
-    }
-    // A first message may still wait to be confirmed, and the range may be that of another topic
-    // id. In both cases the next attempt finds out.
-    if (Call.underWay(lookup) || error.is("OFFSET_OUT_OF_RANGE")) {
       backoff.failed(error);
     } else {
       failed(error);

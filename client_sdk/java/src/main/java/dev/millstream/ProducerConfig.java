@@ -2,9 +2,8 @@ package dev.millstream;
 
 /** The keys of a producer. */
 final class ProducerConfig extends ClientConfig {
-  // Leaves room below 8 MiB, the largest request of brokers up to version 0.2.0.
   private static final int BATCH_BYTES_MAX = 7 << 20;
-  // A single record may be larger: later brokers accept requests of 15 MiB.
+  // A single record may be larger: brokers accept requests of 15 MiB.
   private static final int RECORD_BYTES_MAX = (15 << 20) - 1024;
 
   final int lingerMs;

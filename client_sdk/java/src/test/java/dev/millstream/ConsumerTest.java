@@ -137,16 +137,6 @@ class ConsumerTest {
   }
 
   @Test
-  void returnsNothingOfATopicThatWasReplacedWhileTheStreamOpened() throws InterruptedException {
-    try (var consumer = alone().build()) {
-      var stream = broker.subscriptions.take().answers();
-      broker.topicReplaced = true;
-      pushTwoRecords(stream);
-      assertEquals("UNKNOWN_TOPIC", reasonOfPoll(consumer));
-    }
-  }
-
-  @Test
   void takesNoRecordsInAnInterruptedPoll() throws InterruptedException {
     try (var consumer = alone().set("max.poll.records", 1).build()) {
       pushTwoRecords(broker.subscriptions.take().answers());

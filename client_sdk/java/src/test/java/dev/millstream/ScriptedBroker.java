@@ -8,7 +8,6 @@ import dev.millstream.v1.AllocateProducerIdResponse;
 import dev.millstream.v1.BrokerServiceGrpc;
 import dev.millstream.v1.DescribeTopicsRequest;
 import dev.millstream.v1.DescribeTopicsResponse;
-import dev.millstream.v1.ErrorReason;
 import dev.millstream.v1.FetchOffsetsRequest;
 import dev.millstream.v1.FetchOffsetsResponse;
 import dev.millstream.v1.GroupCoordinatorServiceGrpc;
@@ -20,7 +19,6 @@ import dev.millstream.v1.OffsetAnswer;
 import dev.millstream.v1.Partition;
 import dev.millstream.v1.PublishRequest;
 import dev.millstream.v1.PublishResponse;
-import dev.millstream.v1.RetryAdvice;
 import dev.millstream.v1.SessionRequest;
 import dev.millstream.v1.SessionResponse;
 import dev.millstream.v1.SubscribeRequest;
@@ -52,8 +50,6 @@ final class ScriptedBroker implements AutoCloseable {
   final BlockingQueue<Asked<SubscribeRequest, SubscribeResponse>> subscriptions =
       new LinkedBlockingQueue<>();
   final BlockingQueue<Asked<SessionRequest, SessionResponse>> session = new LinkedBlockingQueue<>();
-  // Look-ups by id fail, though the watch has not said why.
-  volatile boolean topicReplaced;
   private final Queue<StreamObserver<WatchClusterResponse>> watches = new ArrayDeque<>();
   private final Server server;
   private Topic topic = topic(TOPIC_ID, 1).build();
@@ -170,11 +166,6 @@ final class ScriptedBroker implements AutoCloseable {
     public void listOffsets(
         ListOffsetsRequest request, StreamObserver<ListOffsetsResponse> answers) {
       var result = OffsetAnswer.newBuilder();
-      if (topicReplaced) {
-        result
-            .setError(ErrorReason.ERROR_REASON_UNKNOWN_TOPIC)
-            .setRetry(RetryAdvice.RETRY_ADVICE_NEVER);
-      }
       answer(answers, ListOffsetsResponse.newBuilder().addAnswers(result).build());
     }
 
