@@ -18,6 +18,7 @@ from millstream import (
     UnknownTopicError,
 )
 from millstream.shared.limits import RECORD_BYTES_MAX
+from millstream.shared.tooling.producers import request_bytes_max
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.entries.containers import Headers, headers_bytes
@@ -194,7 +195,7 @@ class EntrySender:
         self.destination = f"{topic}/{info.topic_id.hex()}"
         self.record_bytes_max = min(
             int(configs.get("max.message.bytes", _RECORD_BYTES_DEFAULT)),
-            self._producer._config.max_request_size,
+            request_bytes_max(self._producer),
         )
 
 

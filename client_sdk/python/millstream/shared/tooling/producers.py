@@ -11,12 +11,23 @@ from millstream._producer.ignored_failures import ignore_failures
 from millstream._producer.sync_producer import Producer
 from millstream.v1.schema_service_pb2 import ListSubjectsRequest
 
-__all__ = ["buffer_bytes", "if_subject_exists", "ignore_failures", "topic_configs"]
+__all__ = [
+    "buffer_bytes",
+    "if_subject_exists",
+    "ignore_failures",
+    "request_bytes_max",
+    "topic_configs",
+]
 
 
 def buffer_bytes(producer: Producer) -> int:
     """Return the producer's ``buffer.memory``."""
     return producer._config.buffer_memory
+
+
+def request_bytes_max(producer: Producer) -> int:
+    """Return the producer's ``max.request.size``."""
+    return producer._config.max_request_size
 
 
 def topic_configs(producer: Producer, topic: str, timeout_ms: int) -> Mapping[str, str]:

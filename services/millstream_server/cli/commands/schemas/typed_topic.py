@@ -19,7 +19,7 @@ from millstream import (
 )
 from millstream.shared.schema_choices import TYPES
 from millstream.shared.schema_definitions import Definition, import_subject
-from millstream.shared.tooling.messages import schema_message
+from millstream.shared.tooling.messages import topic_definitions
 from millstream_server.cli.admin.schema_sources import load_source
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.suggestions import suggest_name
@@ -110,16 +110,15 @@ class TopicSchema:
         return Schema(text, schema_type)
 
     def _definitions(self, latest: SchemaVersion | None) -> list[Definition]:
-        definitions = self._topic._codec.definitions
         if latest is not None and latest.schema is not None:
             texts = [each.text for each in load_source(self._admin, latest.id).dependencies]
             try:
-                return list(definitions(schema_message(latest.schema), texts))
+                return topic_definitions(self._topic, latest.schema, texts)
             except IncompatibleSchemaError as error:
                 if self._registers_imports:
                     raise
                 self.own_problems.append(error.message)
-        return list(definitions(None))
+        return topic_definitions(self._topic)
 
     def _schema_of(self, definition: Definition) -> Schema:
         for each in definition.imports:
