@@ -106,7 +106,8 @@ def test_a_yaml_value_is_read_as_the_type_of_its_key(entry, typed, value):
         ("topic", "partitions: 010", r"topics\[0\].partitions.*without leading zeros"),
         ("topic", "partitions: 12:00:00", "a whole number"),
         ("topic", "partitions: 1,000", "separators"),
-        ("topic", "\tpartitions: 3", "line 5: .*indent with spaces"),
+        ("topic", "\tpartitions: 3", "line 5: .*not tabs"),
+        ("topic", "partitions: 3\t# three", "line 5: .*not tabs"),
         ("topic", "\xa0partitions: 3", r"unknown field `\\xa0partitions`"),
         ("topic", "partition: 3", "the valid keys are name, partitions"),
         ("topic", "name: u", "line 5: duplicate key `name`$"),
@@ -120,6 +121,9 @@ def test_a_yaml_value_is_read_as_the_type_of_its_key(entry, typed, value):
         ("rule", "query: error: disk full", "line 5: .*single quotes"),
         ("rule", "query: *timeout", "line 5: .*single quotes"),
         ("parser", r'regex: "\d+"', "line 5: .*single quotes"),
+        ("parser", r'regex: "\bid\b"', "line 5: .*backspace; use single quotes$"),
+        ("policy", r'regexes: ["\bid\b"]', "line 5: .*backspace"),
+        ("rule", r'query: "\U99999999"', "invalid .U escape"),
     ],
 )
 def test_an_invalid_yaml_value_is_reported_with_its_cause(entry, typed, cause):
@@ -169,10 +173,23 @@ def test_a_threshold_is_a_decimal_number():
             threshold(typed)
 
 
-def test_a_mask_whose_word_boundary_became_a_backspace_is_rejected():
-    text = rb'policies: [{name: p, topics: t, regexes: ["\bid\b"]}]'
-    with pytest.raises(UsageError, match="use single quotes"):
-        parse_declaration(text, "f").policies[0].resolved()
+@pytest.mark.parametrize(
+    ("key", "typed", "stored"),
+    [
+        ("retention.ms", "010", "10"),
+        ("retention.ms", "1_000", "1000"),
+        ("retention.ms", "6.048e+08", "604800000"),
+        ("retention.ms", "9223372036854775807", "9223372036854775807"),
+        ("retention.ms", "1h", "3600000"),
+        ("min.cleanable.dirty.ratio", "0.10", "0.1"),
+        ("min.cleanable.dirty.ratio", "1.0", "1.0"),
+        ("preallocate", "True", "true"),
+    ],
+)
+def test_a_topic_setting_is_compared_in_its_stored_form(key, typed, stored):
+    text = f"topics: [{{name: t, settings: {{{key}: {typed}}}}}]"
+    (topic,) = parse_declaration(text.encode(), "f").topics
+    assert topic.missing_settings(None) == {key: stored}
 
 
 @pytest.mark.parametrize("encoding", [*ENCODINGS, "utf-16"])
@@ -232,7 +249,7 @@ READERS = {
         ("properties", "KEY=010", "010"),
         ("properties", "KEY=12:00:00", "12:00:00"),
         ("properties", "KEY=a#1", "a#1"),
-        ("properties", r"KEY=C:\\data", r"C:\data"),
+        ("properties", r"KEY=C:\temp", r"C:\temp"),
         ("toml", 'KEY = "a" # west', "a"),
         ("toml", r"KEY = 'C:\temp'", r"C:\temp"),
     ],
@@ -257,8 +274,6 @@ def test_the_last_of_two_values_applies_with_a_warning(key, form, typed, saved, 
         ("properties", "; KEY is the zone", "a comment with #"),
         ("properties", "[section]", "key=value"),
         ("properties", SECRET, "key=value"),
-        ("properties", rf"KEY={SECRET}\.", "two backslashes"),
-        ("properties", rf"KEY=\users{SECRET}", "two backslashes"),
         ("toml", f"KEY = x{SECRET}", "quotes"),
         ("toml", "KEY =\xa0'a'", "no-break space"),
         ("toml", "KEY = 010", "leading zero"),
@@ -306,6 +321,18 @@ def test_quotes_in_properties_stay_with_a_warning_that_hides_the_value(saved, ca
     path = saved("f.properties", f'password="{SECRET}"')
     assert read_properties_file(path) == {"password": f'"{SECRET}"'}
     assert caplog.messages == [f"warning: {path}, line 1: the quotes are part of the value"]
+
+
+def test_a_comment_after_a_property_stays_with_a_warning(saved, caplog):
+    assert read_properties_file(saved("f.properties", "group.id=a # b")) == {"group.id": "a # b"}
+    assert "line 1: the comment is part of the value" in caplog.text
+
+
+@pytest.mark.parametrize("typed", ["0x1234", "12_34", "+1234", "1234-01-05T01:02:03"])
+def test_a_password_that_toml_would_respell_is_rejected(typed, saved):
+    with pytest.raises(UsageError, match=r"f\.toml: put the value of password in quotes$"):
+        read_properties_file(saved("f.toml", f"password = {typed}"))
+    assert read_properties_file(saved("f.toml", "password = 1234 # CI")) == {"password": "1234"}
 
 
 def test_two_variables_for_one_setting_cause_a_warning(caplog):

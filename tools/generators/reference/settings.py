@@ -129,7 +129,7 @@ An unknown environment variable that starts with `MILLSTREAM_` causes an error i
 Otherwise the node ignores it and logs a warning.
 
 Files are UTF-8. As in Java, `#` or `!` at the start of a line in a `.properties` file starts a comment, and quotes are part of the value.
-A backslash begins an escape or continues the line, so write two backslashes for one.
+A backslash at the end of a line continues the line, and one before `:`, `=`, `#` or `!` is dropped. Unlike Java, Millstream keeps all other backslashes.
 
 {table(titles, node_settings())}
 ### Settings of one listener

@@ -10,6 +10,7 @@ BOOTSTRAP = "bootstrap.servers"
 #: `millstream setup server` writes this file.
 SERVER_ADMIN_FILE = "/etc/millstream/security/admin.properties"
 _TLS_FILES = ("ssl.ca.location", "ssl.certificate.location")
+_TEXT_ENDINGS = (".id", ".rack", "username", "password", "token")
 _URL = re.compile("https?://", re.IGNORECASE)
 
 
@@ -98,6 +99,12 @@ def read_properties_file(path: str, named_by: str = "") -> dict[str, str]:
         )
     except ValueError as error:
         raise UsageError(f"{shown}: {error}") from None
+    for name, value, _ in settings:
+        # TOML reads a password such as 0x10 or 1_000 as a number, which loses its spelling.
+        if not isinstance(value, str) and standard_name(name).endswith(_TEXT_ENDINGS):
+            spelling = re.escape(_text(value).encode())
+            if not re.search(rb"=\s*%b\s*(?:[#,}\r\n]|\Z)" % spelling, data):
+                raise UsageError(f"{shown}: put the value of {name} in quotes")
     return {setting.name: _text(setting.value) for setting in settings}
 
 

@@ -23,7 +23,7 @@ _UNKNOWN_KEY = re.compile(r"Object contains unknown field `(.*?)`(?: - at `(\$[^
 _PRINTABLE_KEY = re.compile(r"[^:=]{1,40}")
 # The parser quotes single characters, but also tags and aliases, which may be unquoted secrets.
 _QUOTED_NAME = re.compile(r"\b(tag|handle|alias) ['\"].*", re.DOTALL)
-_SYNTAX_ADVICE = "indent with spaces, and put a value with special characters in single quotes"
+_SYNTAX_ADVICE = "use spaces, not tabs, and put a value with special characters in single quotes"
 _TYPE_ADVICE = {
     "Expected `int": "write a whole number without leading zeros, separators or a unit",
     "Expected `bool": "write true or false",
@@ -41,8 +41,12 @@ class _TextConstructor(SafeConstructor):
     """Constructs every value except null as a text, which ``msgspec.convert`` then converts."""
 
     def construct_text(self, node: ScalarNode) -> str:
-        # JSON writes an emoji as two escapes, which ruamel.yaml does not join.
         text: str = self.construct_scalar(node)
+        # A regex with a backspace is valid, so a mask would hide nothing.
+        if "\b" in text:
+            problem = "between double quotes, \\b is a backspace; use single quotes"
+            raise _ContentError(None, None, problem, node.start_mark)
+        # JSON writes an emoji as two escapes, which ruamel.yaml does not join.
         return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
     def flatten_mapping(self, node: MappingNode) -> None:
@@ -55,12 +59,12 @@ class _TextConstructor(SafeConstructor):
                     raise ConstructorError(None, None, "a key must be a text", key.start_mark)
                 if key.value in seen:
                     problem = f"duplicate key {_shown(key.value)}"
-                    raise _DuplicateKeyError(None, None, problem, key.start_mark)
+                    raise _ContentError(None, None, problem, key.start_mark)
                 seen.add(key.value)
         super().flatten_mapping(node)
 
 
-class _DuplicateKeyError(ConstructorError):
+class _ContentError(ConstructorError):
     """An error that needs no advice on syntax."""
 
 
@@ -89,7 +93,7 @@ def _load(content: bytes, source: str) -> Any:
         if error.context:
             start = f" in line {error.context_mark.line + 1}" if error.context_mark else ""
             problem = f"{error.context}{start}, {problem}"
-        advice = "" if isinstance(error, _DuplicateKeyError) else f"; {_SYNTAX_ADVICE}"
+        advice = "" if isinstance(error, _ContentError) else f"; {_SYNTAX_ADVICE}"
         note = no_break_space_note(content.decode(errors="replace"))
         place = f"{source}, line {error.problem_mark.line + 1}"
         raise UsageError(f"{place}: {problem}{note}{advice}") from None
@@ -97,6 +101,8 @@ def _load(content: bytes, source: str) -> Any:
         raise UsageError(
             f"{source} is not UTF-8 text: {error.reason} at position {error.position}"
         ) from None
+    except ValueError, OverflowError:
+        raise UsageError(f"{source} has an invalid \\U escape; use single quotes") from None
     except AssertionError:
         raise UsageError(f"{source} names an unknown version of YAML") from None
     except RecursionError:

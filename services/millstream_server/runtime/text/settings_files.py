@@ -16,7 +16,8 @@ _log = logging.getLogger(__name__)
 # To Java, every line is a setting. Here, a space is a separator only after a dotted name.
 _NAMED_VALUE = re.compile(r"\s*+(?:[\w.-]++\s*+[=:]|[\w-]++\.[\w.-]++[ \t]++\S)", re.ASCII)
 _IN_QUOTES = re.compile(r"""(["']).*\1""")
-_ESCAPE = re.compile(r"\\(?:[\\:=#! \"'tnrf\n]|u[0-9a-fA-F]{4}|\Z)")
+# All backslashes but those that continue a line, or that Java writes before one of `:=#!`.
+_LITERAL_BACKSLASHES = re.compile(r"(?:\\\\)++(?=\\?$)|\\(?![:=#!]|$)", re.MULTILINE)
 
 
 class Setting(NamedTuple):
@@ -86,26 +87,20 @@ def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, 
 
 
 def _properties(text: str, source: str) -> Iterator[Setting]:
+    """Java would turn ``C:\\temp`` into a tab and drop the backslash of ``\\.``, which changes a
+    path, a password or a regex unnoticed. Such backslashes are therefore escaped first."""
     import javaproperties  # It takes 50 ms, because it also imports urllib and XML.
 
     line = 1
-    try:
-        for element in javaproperties.parse(text):
-            if isinstance(element, javaproperties.KeyValue):
-                if not _NAMED_VALUE.match(element.source):
-                    note = no_break_space_note(text)
-                    raise ValueError(f"line {line} is not key=value, or a comment with #{note}")
-                # Java drops such a backslash, which would change a password or a regex unnoticed.
-                if "\\" in _ESCAPE.sub("", element.source):
-                    raise ValueError(_backslash_problem(line))
-                setting = Setting(element.key, element.value.strip(), f"{source}, line {line}")
-                if _IN_QUOTES.fullmatch(setting.value):
-                    _warn(setting.place, "the quotes are part of the value")
-                yield setting
-            line += element.source.count("\n")
-    except javaproperties.InvalidUEscapeError:
-        raise ValueError(_backslash_problem(line)) from None
-
-
-def _backslash_problem(line: int) -> str:
-    return f"line {line} has a backslash that begins no escape; write two backslashes for one"
+    for element in javaproperties.parse(_LITERAL_BACKSLASHES.sub(r"\g<0>\g<0>", text)):
+        if isinstance(element, javaproperties.KeyValue):
+            if not _NAMED_VALUE.match(element.source):
+                note = no_break_space_note(text)
+                raise ValueError(f"line {line} is not key=value, or a comment with #{note}")
+            setting = Setting(element.key, element.value.strip(), f"{source}, line {line}")
+            if _IN_QUOTES.fullmatch(setting.value):
+                _warn(setting.place, "the quotes are part of the value")
+            elif " # " in setting.value.expandtabs():
+                _warn(setting.place, "the comment is part of the value; give it its own line")
+            yield setting
+        line += element.source.count("\n")

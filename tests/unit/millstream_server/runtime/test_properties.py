@@ -31,7 +31,8 @@ def test_a_line_without_a_key_is_named():
         ("  ! old\\\r\nacks=all", {"acks": "all"}),
         ("a=1,\\\n   2,\\\n\t3\nb=4", {"a": "1,2,3", "b": "4"}),
         ("a=1\\\n# 2\nb=3", {"a": "1# 2", "b": "3"}),
-        ("a=x\\\\\nb=y", {"a": "x\\", "b": "y"}),
+        ("a=x\\\\\nb=y", {"a": "x\\\\", "b": "y"}),
+        ("a=x\\\\\\\n y", {"a": "x\\\\y"}),
         ("a=x\\\n\nb=y", {"a": "x", "b": "y"}),
         ("a=x\rb=y", {"a": "x", "b": "y"}),
         ("a=x\\", {"a": "x"}),
@@ -47,8 +48,11 @@ def test_every_separator_of_java_is_read(line):
     assert values_in(line) == {"a.b": "host:1"}
 
 
-def test_the_escapes_of_java_are_read():
-    assert values_in(r"a=\u00e9\\d\n\#\ x ") == {"a": "é\\d\n# x"}
+@pytest.mark.parametrize(
+    "value", [r"C:\temp\new", r"C:\users", r"pa\\ss\u0041\ \"", r"RULE:^CN=(.*)\\, a\.b\/c/$1/"]
+)
+def test_a_backslash_in_a_path_a_password_or_a_regex_is_kept(value):
+    assert values_in(f"a={value}") == {"a": value}
 
 
 def test_a_written_value_with_a_backslash_is_read_back(tmp_path):

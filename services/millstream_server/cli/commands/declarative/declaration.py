@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Annotated, Literal
 
 from msgspec import Meta, field
@@ -23,6 +24,7 @@ from millstream_server.cli.commands.security.resources import (
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping, parse_yaml
 
+_EXACT_FLOAT_MAX = 2**53
 _Count = Annotated[int, Meta(ge=1, lt=2**31)]
 
 
@@ -37,10 +39,7 @@ class DeclaredTopic(YamlMapping, frozen=True):
     def missing_settings(self, existing: TopicInfo | None) -> dict[str, str]:
         """Return the declared values that the topic does not have yet."""
         current = existing.configs if existing else {}
-        texts = {
-            key: value.lower() if value.lower() in ("true", "false") else without_unit(key, value)
-            for key, value in self.settings.items()
-        }
+        texts = {key: _as_stored(key, value) for key, value in self.settings.items()}
         return {key: text for key, text in texts.items() if current.get(key) != text}
 
     def conflicts(self, existing: TopicInfo) -> Iterator[str]:
@@ -57,6 +56,21 @@ class DeclaredTopic(YamlMapping, frozen=True):
                 f"{self.name} has the replication factor {factor}, not {self.replication_factor}: "
                 "change it with `millstream partition reassign` first"
             )
+
+
+def _as_stored(setting: str, text: str) -> str:
+    """Spell a value as brokers store it, so that an unchanged setting is not applied again."""
+    if text.lower() in ("true", "false"):
+        return text.lower()
+    with suppress(ValueError):
+        return str(int(text))
+    try:
+        number = float(text)
+    except ValueError:
+        return without_unit(setting, text)
+    # Helm's templates write 604800000 as 6.048e+08.
+    is_whole = "e" in text.lower() and number.is_integer() and abs(number) <= _EXACT_FLOAT_MAX
+    return str(int(number) if is_whole else number)
 
 
 class DeclaredUser(YamlMapping, frozen=True):
@@ -145,12 +159,6 @@ class DeclaredPolicy(YamlMapping, frozen=True):
 
     def resolved(self) -> Policy:
         """Return the policy. Raises UsageError."""
-        # The mask would be valid, and would hide nothing.
-        if "\b" in "".join(self.regexes):
-            raise UsageError(
-                f"a regex of the policy {self.name} has a backspace, which is what \\b means "
-                "between double quotes; use single quotes"
-            )
         kept_share = None
         if self.sample is not None:
             kept_share = kept_share_of(self.sample, f"the sample of the policy {self.name}")

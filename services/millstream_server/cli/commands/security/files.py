@@ -27,8 +27,8 @@ def write_file(
 
 def write_properties(path: Path, settings: Mapping[str, str]) -> None:
     """Write a ``.properties`` file."""
-    # The library's writer also escapes colons, and programs such as kcat do not know escapes.
-    text = "".join(f"{key}={value}\n" for key, value in settings.items()).replace("\\", "\\\\")
+    # The library's writer escapes colons and backslashes, and programs such as kcat keep escapes.
+    text = "".join(f"{key}={value}\n" for key, value in settings.items())
     write_file(path, text.encode())
 
 
