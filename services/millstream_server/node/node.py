@@ -166,15 +166,15 @@ class Node:
         self._folder.lock()
         owner = self._folder_owner()
         cluster_id = owner.cluster_id
-        self._cluster_clock = ClusterClock(self._clock, self._clock_marker.load())
-        if "broker" in self._config.process_roles:
-            await self._clock_marker.start(self._cluster_clock)
         self._certificates = self._load_certificates(cluster_id)
         self._secret = secret_files.node_secret(self._config)
         self._dial_others = dial_with(
             self._config.node_id, self._certificates.of_node, self._secret
         )
         await self._check_running_version()
+        self._cluster_clock = ClusterClock(self._clock, self._clock_marker.load())
+        if "broker" in self._config.process_roles:
+            await self._clock_marker.start(self._cluster_clock)
         self._security_config = settings.security_config(
             self._config,
             secret_files.admin_token_hash(self._config),
@@ -685,7 +685,9 @@ class Node:
             if error.reason in (Reason.NODE_ID_IN_USE, Reason.CLUSTER_MISMATCH):
                 raise NodeStartError(str(error)) from None
             _log.warning("waiting for the metadata quorum", reason=str(error))
-        await self._check_running_version()  # The quorum may have had no leader at the start.
+        assert self._view is not None
+        if not self._view.image.version:  # The quorum may have had no leader at the start.
+            await self._check_running_version()
         return None
 
     # Stopping

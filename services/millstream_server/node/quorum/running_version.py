@@ -1,7 +1,7 @@
 """Keeps a node out of a running cluster that is too old for a rolling upgrade."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
@@ -9,9 +9,41 @@ from millstream_protocol.v1.controller_service_pb2 import DescribeQuorumResponse
 from millstream_server.node.quorum.voter_reports import describe_quorum_at
 from millstream_server.runtime.network.channels import Dial
 
+# A restarted voter learns its leader before it replays its log, and reports an outdated version
+# until then. So a low version counts only if no voter reports a higher one within this time.
+_REPLAY_S = 5.0
+_PAUSE_S = 0.2
+
 
 async def check_running_version(voters: Mapping[int, str], dial: Dial) -> None:
-    """Ask the other voters, and raise the error of ``check_descriptions``."""
+    """Raise ServiceError CLUSTER_MISMATCH if an earlier release runs the cluster below
+    ``OLDEST_VERSION``.
+
+    A voter without a leader proves nothing, because it cannot replay its log. A voter of this
+    release is about to raise the version itself.
+    """
+    descriptions = await _describe(voters, dial)
+    if not any(
+        one.quorum.HasField("leader_id") and not one.raises_version_at_start for one in descriptions
+    ):
+        return
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + _REPLAY_S
+    while (version := max(one.quorum.metadata_version for one in descriptions)) < OLDEST_VERSION:
+        if loop.time() >= deadline_s:
+            raise ServiceError(
+                Reason.CLUSTER_MISMATCH,
+                f"the running cluster is at metadata version {version or 1}, and a rolling upgrade "
+                f"to this release needs version {OLDEST_VERSION}. Start this node with its "
+                "previous release again. Then upgrade all nodes to 0.7.0 without "
+                "metadata.version.max, or stop all nodes and upgrade them together",
+            )
+        await asyncio.sleep(_PAUSE_S)
+        descriptions += await _describe(voters, dial)
+
+
+async def _describe(voters: Mapping[int, str], dial: Dial) -> list[DescribeQuorumResponse]:
+    """Return the voters' responses, up to the first one with at least ``OLDEST_VERSION``."""
     asking = [asyncio.create_task(describe_quorum_at(*voter, dial)) for voter in voters.items()]
     descriptions = []
     try:
@@ -23,25 +55,4 @@ async def check_running_version(voters: Mapping[int, str], dial: Dial) -> None:
     finally:
         for task in asking:
             task.cancel()
-    check_descriptions(descriptions)
-
-
-def check_descriptions(descriptions: Iterable[DescribeQuorumResponse]) -> None:
-    """Raise ServiceError CLUSTER_MISMATCH if an earlier release runs the cluster below
-    ``OLDEST_VERSION``.
-
-    A voter without a leader proves nothing, because it may not have replayed its log yet. A voter
-    of this release is about to raise the version itself.
-    """
-    descriptions = list(descriptions)
-    version = max((one.quorum.metadata_version for one in descriptions), default=0)
-    if version < OLDEST_VERSION and any(
-        one.quorum.HasField("leader_id") and not one.raises_version_at_start for one in descriptions
-    ):
-        raise ServiceError(
-            Reason.CLUSTER_MISMATCH,
-            f"the running cluster is at metadata version {version or 1}, and a rolling upgrade to "
-            f"this release needs version {OLDEST_VERSION}. Start this node with its previous "
-            "release again. Then upgrade all nodes to 0.7.0 without metadata.version.max, or stop "
-            "all nodes and upgrade them together",
-        )
+    return descriptions

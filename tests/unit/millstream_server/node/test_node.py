@@ -1,5 +1,6 @@
 """A complete node in the event loop of the test: start, service, start errors, stop."""
 
+import os
 from pathlib import Path
 
 import grpc
@@ -10,6 +11,7 @@ from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import broker_service_pb2_grpc as broker_grpc
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import group_coordinator_service_pb2_grpc as group_grpc
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config.sources import load_config
 from millstream_server.node.files.data_folder import DataFolderError
@@ -100,3 +102,20 @@ async def test_a_damaged_quorum_folder_is_refused_with_a_sentence(tmp_path: Path
     with pytest.raises(NodeStartError, match="identity"):
         await subject.start()
     await subject.stop()
+
+
+async def test_a_node_that_an_old_cluster_keeps_out_writes_no_clock_marker(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def reject(*_: object) -> None:
+        raise ServiceError(Reason.CLUSTER_MISMATCH, "the cluster is too old")
+
+    monkeypatch.setattr("millstream_server.node.node.check_running_version", reject)
+    subject = node(await formatted(tmp_path))
+    (tmp_path / "log").mkdir(exist_ok=True)
+    os.utime(tmp_path / "log", (1e9, 1e9))  # After such a long stop, a broker distrusts its clock.
+    before = set(os.listdir(tmp_path))
+    with pytest.raises(NodeStartError, match="too old"):
+        await subject.start()
+    await subject.stop()
+    assert set(os.listdir(tmp_path)) == before
