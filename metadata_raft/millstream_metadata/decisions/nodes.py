@@ -6,9 +6,7 @@ Like ``decide.py``, this module has only pure functions.
 from collections.abc import Iterable, Sequence
 
 from millstream_metadata.image import Image, NodeState
-from millstream_metadata.metadata_version import (
-    FIRST_VERSION,
-)
+from millstream_metadata.metadata_version import FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb

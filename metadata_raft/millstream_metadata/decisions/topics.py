@@ -27,9 +27,7 @@ from millstream_metadata.image import (
     Image,
     TopicState,
 )
-from millstream_metadata.metadata_version import (
-    KEY_HASH_VERSION,
-)
+from millstream_metadata.metadata_version import KEY_HASH_VERSION
 from millstream_metadata.partitions.placement import (
     ClusterLoad,
     check_takes_replicas,

@@ -1,11 +1,11 @@
 """The definition of one topic setting, and the parsing of its values."""
 
 from contextlib import suppress
-from difflib import get_close_matches
 
 from msgspec import Struct
 
 from millstream.shared.units import unit_of
+from millstream.shared.wording import did_you_mean, shortened
 from millstream_protocol.errors import Reason, ServiceError
 
 INT32_MAX = 2**31 - 1
@@ -72,8 +72,7 @@ class ConfigKey(Struct, frozen=True):
         chosen = [word.strip() for word in text.split(",")] if self.several else [text.strip()]
         for word in chosen:
             if word not in self.words:
-                near = get_close_matches(word, self.words, 1)
-                hint = f"; did you mean {near[0]}?" if near else ""
+                hint = did_you_mean(word, self.words)
                 raise self._refusal(text, f"is not one of {', '.join(self.words)}{hint}")
         return ",".join(dict.fromkeys(chosen))
 
@@ -87,5 +86,5 @@ class ConfigKey(Struct, frozen=True):
         return part
 
     def _refusal(self, text: str, problem: str) -> ServiceError:
-        shown = text if len(text) <= 80 else text[:77] + "..."
+        shown = shortened(text, 80)
         return ServiceError(Reason.INVALID_CONFIG, f"{self.name}={shown!r} {problem}")

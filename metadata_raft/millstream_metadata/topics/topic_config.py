@@ -5,7 +5,6 @@ which overrides the default in this table.
 """
 
 from collections.abc import Iterable, Mapping
-from difflib import get_close_matches
 from functools import lru_cache
 from types import MappingProxyType
 from typing import NamedTuple
@@ -13,6 +12,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from millstream.shared.units import without_unit
+from millstream.shared.wording import did_you_mean, shortened
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
 from millstream_metadata.topics import tiering
 from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKey
@@ -233,11 +233,10 @@ def config_key(name: str) -> ConfigKey:
     nearest known name."""
     key = TOPIC_CONFIG_KEYS.get(name)
     if key is None:
-        shown = name if len(name) <= 80 else name[:77] + "..."
+        shown = shortened(name, 80)
         # Use the shortened name, because a fuzzy search for a name of several megabytes would stall
         # the controller for seconds.
-        near = get_close_matches(shown, TOPIC_CONFIG_KEYS, 1)
-        hint = f"; did you mean {near[0]}?" if near else ""
+        hint = did_you_mean(shown, TOPIC_CONFIG_KEYS)
         raise ServiceError(
             Reason.INVALID_CONFIG, f"there is no topic configuration {shown!r}{hint}"
         )
