@@ -1,10 +1,10 @@
 """Converts the default of an Avro field from its JSON notation, and so validates it."""
 
-from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Any
 
 from millstream.shared.avro.logical_types import INTEGER_RANGES, NOT_FINITE
+from millstream.shared.avro.reading import is_tagged
 from millstream.shared.avro.schemas import Node
 
 _PLAIN_TYPES = {"null": type(None), "boolean": bool, "string": str}
@@ -14,14 +14,14 @@ class InvalidDefaultError(ValueError):
     """A default does not have its field's type."""
 
 
-class DefaultConverter(ABC):
-    """Converts defaults to Avro's primitive values."""
+class DefaultConverter:
+    """Converts defaults to the values that a ``datum_reader`` returns."""
 
-    @abstractmethod
     def in_union(self, union: Node, index: int, datum: Any) -> Any:
         """Return the value of a union, given that of the first branch which fits."""
+        return {f"b{index}": datum} if is_tagged(union) else datum
 
-    def count_steps(self, count: int, depth: int) -> None:  # noqa: B027 - a limit is optional
+    def count_steps(self, count: int, depth: int) -> None:
         """Do nothing. The registry rejects a default that takes too many steps."""
 
     def datum(self, node: Node, value: Any, depth: int = 0) -> Any:

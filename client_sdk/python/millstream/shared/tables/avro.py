@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from importlib import import_module
 from itertools import count
-from typing import Any, NamedTuple, override
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -248,19 +248,11 @@ def _default(field: Node, column: _Column) -> tuple[Array, Shape] | None:
     """Return a field's default, unless it is null or invalid."""
     if field.get("default") is not None:
         with suppress(*BAD_VALUE):
-            datum = _Defaults().datum(field["type"], field["default"])
+            datum = DefaultConverter().datum(field["type"], field["default"])
             default = column.build([column.prepared(datum)])
             default.validate(full=True)
             return default, column.shape
     return None
-
-
-class _Defaults(DefaultConverter):
-    """Converts defaults to the values of a ``datum_reader``."""
-
-    @override
-    def in_union(self, union: Node, index: int, datum: Any) -> Any:
-        return {f"b{index}": datum} if is_tagged(union) else datum
 
 
 class _Unsupported(Exception):

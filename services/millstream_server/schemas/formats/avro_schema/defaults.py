@@ -25,7 +25,7 @@ class Default(Struct, frozen=True):
 
 
 class DefaultChecker(DefaultConverter):
-    """Converts the defaults of one schema, within one limit of work."""
+    """Converts the defaults of one schema for a ``datum_writer``, within one limit of work."""
 
     def __init__(self) -> None:
         self._steps = Steps()
