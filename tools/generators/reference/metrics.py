@@ -20,6 +20,7 @@ from millstream import (
     Policy,
     Producer,
 )
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from tests.cluster.scraping import scrape
 from tests.fakes.certificate_authority import Authority
@@ -55,7 +56,7 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
     authority = Authority(folder / "authority")
     ids = "reference"
     tls = {node_id: authority.node(ids, node_id) for node_id in (1, 2, 3)}
-    settings = {"offsets.topic.num.partitions": 1, "metadata.version.max": 1}
+    settings = {"offsets.topic.num.partitions": 1, "metadata.version.max": OLDEST_VERSION}
     with (
         ReservedPorts() as ports,
         LocalCluster.create(
@@ -101,7 +102,7 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
 
 def hold_a_transaction(folder: Path) -> Iterator[tuple[str, str]]:
     """Yield the roles and the metrics of nodes with an open transaction, an alert rule, a policy,
-    an archive and a queue. The other cluster stays at an old metadata version, so it has none."""
+    an archive and a queue."""
     settings = {
         "offsets.topic.num.partitions": 1,
         "alerts.interval.ms": 200,
