@@ -190,8 +190,6 @@ class DurationField(RequestField):
 
     def __init__(self, extractions: Sequence[Extraction]) -> None:
         self.route = RouteField(extractions)
-        #: The extractions of the search, including those that supply no source.
-        self.all_extractions = extractions
         of_route = self.route.extractions
         relevant = [each for each in extractions if duration_names(each.names) or each in of_route]
         super().__init__(DURATION, relevant)
