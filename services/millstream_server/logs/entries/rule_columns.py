@@ -1,15 +1,14 @@
-"""Applies the expression of a user's parser to many lines at once, with loops that run in C.
+"""Applies the expression of a user's parser to many lines at once.
 
 The results are those of ``CompiledRule.fields_in``, as a sparse column for each field.
 """
 
 from collections.abc import Mapping
 from functools import lru_cache, partial
-from itertools import compress, repeat, starmap
-from operator import itemgetter, methodcaller, ne, not_
-from typing import NamedTuple
+from itertools import compress, repeat
+from operator import methodcaller, not_
+from typing import Any
 
-from millstream_server.logs.entries.bare_regex import NO_SPAN, SpanSearch, span_search
 from millstream_server.logs.entries.sparse_columns import mapped
 from millstream_server.logs.fields.parsing.layers import ABSENT_VALUES
 from millstream_server.logs.formats.text import COLOUR
@@ -23,22 +22,20 @@ class RuleMatches:
 
     def __init__(self, rule: ParserRule, texts: Mapping[int, str]) -> None:
         self._groups = rule.groups
-        self._search = _compiled(rule.expression)
-        data = list(map(str.encode, texts.values(), repeat("utf-8"), repeat("surrogatepass")))
-        spans = list(map(self._search.spans_in, data, repeat(0), map(len, data)))
-        is_match = list(map(ne, map(itemgetter(0), spans), repeat(NO_SPAN)))
+        self._regex = _compiled(rule.expression)
+        data = map(str.encode, texts.values(), repeat("utf-8"), repeat("surrogatepass"))
+        matches = list(map(self._regex.search, data))
         #: The texts that match.
-        self.texts = dict(compress(texts.items(), is_match))
-        self._data = list(compress(data, is_match))
-        self._spans = list(compress(spans, is_match))
+        self.texts = dict(compress(texts.items(), matches))
+        self._matches = list(filter(None, matches))
 
     def field(self, name: str) -> dict[int, str]:
         """Return the values of a field, for the texts that have one."""
         column: dict[int, str] = {}
         for group, field in self._groups:
             if field == name:
-                spans = map(itemgetter(self._search.group_numbers[group.encode()]), self._spans)
-                parts = map(bytes.__getitem__, self._data, starmap(slice, spans))
+                number = self._regex.groupindex[group.encode()]
+                parts = [match[number] or b"" for match in self._matches]
                 values = list(map(bytes.decode, parts, repeat("utf-8"), repeat("replace")))
                 is_present = map(not_, map(_is_absent, values))
                 column.update(compress(zip(self.texts, values, strict=True), is_present))
@@ -55,16 +52,10 @@ def visible_texts(texts: dict[int, str]) -> dict[int, str]:
     return mapped(methodcaller("rstrip", "\r\n"), unmarked)
 
 
-class _Search(NamedTuple):
-    spans_in: SpanSearch
-    group_numbers: dict[bytes, int]
-
-
 @lru_cache(maxsize=256)
-def _compiled(expression: str) -> _Search:
+def _compiled(expression: str) -> Any:
     import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
 
     options = re2.Options()
     options.log_errors = False
-    regex = re2.compile(expression.encode(), options)
-    return _Search(span_search(regex), regex.groupindex)
+    return re2.compile(expression.encode(), options)

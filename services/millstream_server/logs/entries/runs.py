@@ -51,6 +51,8 @@ class RunFinder:
         followers: Sequence[int] = range(1, len(lines.texts) + 1)
         if lines.has_wrappers:
             starts, followers = self._starts_by_stream(each_states_time)
+        elif parsed is not None and not parsed.unparsed:  # The parsers decide about every line.
+            starts = [False] * len(lines.texts)
         else:
             starts = _each_starts_entry(lines.texts, times_ms)
         if parsed is not None:
