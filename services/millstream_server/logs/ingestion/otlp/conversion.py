@@ -1,8 +1,8 @@
 """Converts encoded log records and spans to lines, on the event loop or in a worker. Does no I/O.
 
-Records are decoded to columns, and their lines are written from these. The records of a scope that
-needs a repair, or has unusual JSON, are decoded one by one. The log records of a small export are
-also written one by one.
+Records are decoded to columns, and their lines are written from these. Log records in JSON, and the
+records of a scope that needs a repair, are decoded one by one. The log records of a small export
+are also written one by one.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -17,7 +17,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from millstream_server.logs.formats.times import SENT_TIMES_NS
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
-from millstream_server.logs.ingestion.otlp.json_records import usual_columns, usual_record
+from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import records_in
 from millstream_server.logs.ingestion.otlp.line_columns import lines_of, times_or_observed_ns
 from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
@@ -83,12 +83,12 @@ def convert_logs(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedReco
     result = ConvertedRecords()
     messages = JsonMessages()
     read = partial(_of_json, messages) if are_json else _of_protobuf
-    if sum(records.count for records in piece) < _COLUMN_RECORDS_MIN:
+    if are_json or sum(records.count for records in piece) < _COLUMN_RECORDS_MIN:
         _add_one_by_one(piece, read, result)
-    elif not _add_in_bulk(piece, are_json, result):
+    elif not _add_in_bulk(piece, result):
         # A record that needs a repair slows down only its own scope.
         for records in piece:
-            if records.count < _COLUMN_RECORDS_MIN or not _add_in_bulk([records], are_json, result):
+            if records.count < _COLUMN_RECORDS_MIN or not _add_in_bulk([records], result):
                 _add_one_by_one([records], read, result)
     result.unknown_field = messages.warning
     return result
@@ -132,7 +132,7 @@ def convert_if_cheap(
     except DecodeError:
         return None
     result = ConvertedRecords()
-    return result if _add_in_bulk(piece, False, result) else None
+    return result if _add_in_bulk(piece, result) else None
 
 
 def decode_records(
@@ -140,7 +140,7 @@ def decode_records(
 ) -> RecordColumns | None:
     """Return the valid records of an encoded `ScopeLogs`, if it has any, without converting them.
     The problems are added to ``result``."""
-    columns = _usual_columns(scope_logs, are_json)
+    columns = None if are_json else _valid_columns(scope_logs)
     if columns is not None:
         return columns
     messages = JsonMessages()
@@ -150,10 +150,10 @@ def decode_records(
     return columns_of(valid) if valid else None
 
 
-def _usual_columns(scope_logs: bytes, are_json: bool) -> RecordColumns | None:
-    """Decode records, or return None if any is invalid or unusual."""
+def _valid_columns(scope_logs: bytes) -> RecordColumns | None:
+    """Decode Protobuf records, or return None if any needs a repair."""
     try:
-        return usual_columns(records_in(scope_logs)) if are_json else record_columns(scope_logs)
+        return record_columns(scope_logs)
     except DecodeError:
         return None
 
@@ -173,9 +173,9 @@ def _joined(piece: Sequence[ScopeRecords]) -> bytes:
     return b"".join([records.encoded for records in piece])
 
 
-def _add_in_bulk(piece: Sequence[ScopeRecords], are_json: bool, result: ConvertedRecords) -> bool:
-    """Add the lines of records. Returns False, and adds nothing, if any is invalid or unusual."""
-    columns = _usual_columns(_joined(piece), are_json)
+def _add_in_bulk(piece: Sequence[ScopeRecords], result: ConvertedRecords) -> bool:
+    """Add the lines of Protobuf records. Returns False, and adds nothing, if any needs a repair."""
+    columns = _valid_columns(_joined(piece))
     if columns is None:
         return False
     _add_columns(piece, columns, [records.count for records in piece], result)

@@ -112,8 +112,7 @@ def _repeated(tag: bytes, encode: _Encode, values: object) -> bytes:
 
 
 def _with_length(value: bytes | bytearray) -> bytes:
-    size = len(value)
-    return (b"%c" % size if size < 0x80 else encode_varint(size)) + value
+    return encode_varint(len(value)) + value
 
 
 def _message(descriptor: Any, strict: bool, value: object) -> bytes:

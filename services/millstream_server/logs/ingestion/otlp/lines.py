@@ -5,8 +5,10 @@ A record with the severity text ``ERROR``, the body ``no stock`` and one attribu
 
     {"level": "ERROR", "message": "no stock", "service": "cart", "attributes": {"item": "tea"}}
 
-``line_columns`` writes the same lines for many records at once. It has a fixed cost that the few
-records of a small export would not repay.
+``line_columns`` writes the same lines for many records at once. Both are needed. With only the
+columns, converting an export of three sample records from Protobuf takes 290 instead of 160 µs of
+CPU time, which adds about a fifth to the whole request. With only this module, converting 500
+records takes 18 instead of 12 ms.
 """
 
 from binascii import hexlify

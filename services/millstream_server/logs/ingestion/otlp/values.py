@@ -83,7 +83,7 @@ def _of_kind(kind: str | None, values: Iterable[AnyValue]) -> Iterator[object]:
         case "string_value" | "int_value" | "bool_value":
             return map(attrgetter(kind), values)
         case "double_value":
-            return plain_doubles(list(map(attrgetter(kind), values)))
+            return _plain_doubles(list(map(attrgetter(kind), values)))
         case "array_value":
             return map(list, _members(values, "array_value.values", plain_values))
         case "kvlist_value":
@@ -105,7 +105,7 @@ def _plain_double(number: float) -> object:
     return Double(number) if math.isfinite(number) else json.dumps(number)
 
 
-def plain_doubles(numbers: list[float]) -> Iterator[object]:
+def _plain_doubles(numbers: list[float]) -> Iterator[object]:
     """Convert each number to a JSON type."""
     # Encoding a ``Double`` calls Python code, which only very large and very small numbers need.
     if msgspec.json.encode(numbers).decode() == repr(numbers).replace(" ", ""):

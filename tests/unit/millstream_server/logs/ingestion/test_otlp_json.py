@@ -21,11 +21,11 @@ from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, Sc
 from millstream_server.logs.ingestion.otlp.export import StoredExports
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
-from millstream_server.logs.ingestion.otlp.json_records import usual_columns, usual_record
+from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import ExportLayout
 from millstream_server.logs.ingestion.otlp.line_columns import lines_of
 from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
-from millstream_server.logs.ingestion.otlp.log_records import plain_record
+from millstream_server.logs.ingestion.otlp.log_records import columns_of, plain_record
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.logs.ingestion.otlp.signals import LOGS
@@ -146,14 +146,12 @@ def usual_and_odd_records() -> list[bytes]:
     return [json.dumps(record).replace("Infinity", "1e999").encode() for record in records]
 
 
-def test_decoding_in_bulk_agrees_with_decoding_each_record() -> None:
+def test_writing_in_bulk_agrees_with_writing_each_record() -> None:
     records = {text: usual_record(text) for text in usual_and_odd_records()}
     usual = [text for text, record in records.items() if record]
-    for text, record in records.items():
-        assert (usual_columns([usual[0], text]) is None) == (record is None), text
     for seed in range(20):
         texts = Random(seed).choices(usual, k=50)
-        lines = lines_of(usual_columns(texts), [SCOPE], [len(texts)])
+        lines = lines_of(columns_of([records[text] for text in texts]), [SCOPE], [len(texts)])
         assert lines == [line_of(records[text], SCOPE) for text in texts], seed
 
 
