@@ -273,7 +273,7 @@ class OwnLevelField(DerivedField):
 
 class PrefixedField(DerivedField):
     """The own values of another field, which a prefix says how to read. It may have several.
-    A line that has a field with the whole name keeps it, as in version 0.6.0."""
+    A line that has a field with the whole name keeps it."""
 
     def __init__(self, prefix: str, name: str) -> None:
         super().__init__(prefix + name)

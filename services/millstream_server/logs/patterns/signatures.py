@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
+from millstream.shared.wording import shortened
 from millstream_server.logs.fields.core_fields import EXCEPTION, raised_in, shown_layers
 from millstream_server.logs.fields.extraction.locations import Occurrence
 from millstream_server.logs.fields.extraction.members import Fields
@@ -156,8 +157,7 @@ def short_example(text: str, status: str | None) -> str:
     """Return a text and any status as one short line."""
     if status:
         text = f"{text} {status}"
-    text = one_line(text[: 4 * _EXAMPLE_LENGTH_MAX])
-    return text if len(text) <= _EXAMPLE_LENGTH_MAX else f"{text[: _EXAMPLE_LENGTH_MAX - 1]}…"
+    return shortened(one_line(text[: 4 * _EXAMPLE_LENGTH_MAX]), _EXAMPLE_LENGTH_MAX)
 
 
 def level_of(rank: int | None) -> str:

@@ -29,7 +29,7 @@ FLOAT = re.compile(r"-?(?:0|[1-9][0-9]{0,17})(?:\.([0-9]{1,30}))?(?:[eE][-+]?[0-
 class Note(msgspec.Struct, frozen=True, omit_defaults=True):
     """The differences between a cell and its stored value."""
 
-    #: Also set beside ``suffix``, so that version 0.4.0 parses such a line.
+    #: Also set beside ``suffix``, for the readers that ignore it.
     irregular: bool = False
     #: The cell's value, if the stored value does not give its spelling.
     text: str | None = None

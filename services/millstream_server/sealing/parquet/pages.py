@@ -22,6 +22,7 @@ import google_crc32c
 import numpy as np
 import pyarrow as pa
 
+from millstream.shared.varints import read_varint
 from millstream_server.logs.columns.buffers import (
     Numbers,
     Strings,
@@ -32,7 +33,7 @@ from millstream_server.logs.columns.buffers import (
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.sealing.parquet.encoding import estimated_ratio, value_file
 from millstream_server.sealing.parquet.footer import EncodedGroup
-from millstream_server.sealing.parquet.thrift import decode_struct, decode_varint
+from millstream_server.sealing.parquet.thrift import decode_struct
 from millstream_server.storage.sealed.manifest import PAGE, PAGES_MAX
 
 # Each page is compressed on its own. For the lines of 30 services, seven pages in a row group cost
@@ -150,7 +151,7 @@ def _null_rows(levels: bytes) -> Booleans:
     runs = []
     at = 0
     while at < len(levels):
-        head, at = decode_varint(levels, at)
+        head, at = read_varint(levels, at, len(levels))
         count, is_packed = divmod(head, 2)
         data = np.frombuffer(levels, np.uint8, count if is_packed else 1, at)
         runs.append(np.unpackbits(data, bitorder="little") if is_packed else data.repeat(count))

@@ -11,7 +11,7 @@ keeps those of the other file. ``pages`` and ``footer`` need both, and state wha
 
 from typing import Any, NamedTuple
 
-from millstream.shared.varints import encode_varint
+from millstream.shared.varints import encode_varint, from_zigzag, read_varint, to_zigzag
 
 # The numbers of the types.
 _TRUE = 1
@@ -76,8 +76,8 @@ def encode_struct(struct: Struct) -> bytes:
 
 def _decode(kind: int, data: bytes, at: int) -> tuple[Any, int]:
     if _I16 <= kind <= _I64:
-        zigzag, at = decode_varint(data, at)
-        return zigzag >> 1 ^ -(zigzag & 1), at
+        zigzag, at = read_varint(data, at, len(data))
+        return from_zigzag(zigzag), at
     if kind == _STRUCT:
         return decode_struct(data, at)
     if kind == _LIST:
@@ -85,31 +85,21 @@ def _decode(kind: int, data: bytes, at: int) -> tuple[Any, int]:
         found = List(data[at] & _NIBBLE_MAX, [])
         at = at + 1
         if size == _NIBBLE_MAX:
-            size, at = decode_varint(data, at)
+            size, at = read_varint(data, at, len(data))
         for _ in range(size):  # A boolean item takes a byte.
             item, at = _decode(max(_BYTE, found.item_type), data, at)
             found.items.append(item)
         return found, at
     if kind == _BINARY:
-        size, at = decode_varint(data, at)
+        size, at = read_varint(data, at, len(data))
     else:
         size = _FIXED_BYTES[kind]
     return data[at : at + size], at + size
 
 
-def decode_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return a number and its end. Unlike a length in a batch, it has up to 64 bits."""
-    number = shift = 0
-    while (byte := data[at]) & 0x80:
-        number |= (byte & 0x7F) << shift
-        shift += 7
-        at += 1
-    return number | byte << shift, at + 1
-
-
 def _encode(kind: int, value: Any) -> bytes:
     if _I16 <= kind <= _I64:
-        return encode_varint(value << 1 ^ value >> 63)
+        return encode_varint(to_zigzag(value))
     if kind == _STRUCT:
         return value if isinstance(value, bytes) else encode_struct(value)
     if kind == _LIST:

@@ -16,6 +16,7 @@ _log = structlog.get_logger()
 # A lost bucket must not fill the memory and the health report.
 _PROBLEMS_MAX = 100
 # A check may download a whole segment, so the pauses between failed checks grow to this factor.
+# Unlike those of ``Backoff``, they count rounds of checks.
 _BACKOFF_MAX = 32
 
 
