@@ -5,12 +5,7 @@ import { expect, test } from "vitest";
 import { requestFilter } from "../src/dashboards/model/routes";
 import { leavesOutSpans, queryForCommand, queryForPanel } from "../src/logs/model/spans";
 import { viewOf } from "../src/logs/model/view";
-import {
-  entriesOf,
-  pastedTraceId,
-  routeExample,
-  visibleEntries,
-} from "../src/logs/trace/model";
+import { entriesOf, pastedTraceId, routeExample, visibleEntries } from "../src/logs/trace/model";
 import { lineOf } from "./records";
 
 const ID = "4bf92f3577b34da6a3ce929d0e0e4736";

@@ -1,14 +1,13 @@
 /** The schemas of a topic: its subjects, and the versions of the subject in the address. */
 
 import { SchemaCompatibility, type Subject } from "@millstream/v1/schema_service_pb";
-import { FileBraces } from "lucide-react";
 import { Fragment } from "react";
 import { useFailure, useSettings } from "../api/queries";
 import { href, useRoute } from "../route";
 import { escaped } from "../text/escapes";
 import { count, counted, UNKNOWN } from "../text/numbers";
 import { Badge, Card } from "../ui/layout";
-import { Empty, Loaded, NoAccess } from "../ui/states";
+import { Loaded, NoAccess } from "../ui/states";
 import { type Column, Table } from "../ui/table";
 import { isDeleted, isImport, latest, typeName, usualSubject } from "./model/subjects";
 import { subjectHref } from "./navigation";
