@@ -25,7 +25,7 @@ from millstream._client.credentials import Credentials
 from millstream._client.fork import fork_error, watch_forks
 from millstream._client.methods import DESCRIBE_TOPICS
 from millstream._client.reachability import Reachability
-from millstream._client.retry import Attempts, Backoff, Random, is_denial
+from millstream._client.retry import Attempts, Random, client_backoff, is_denial
 from millstream._client.streaming import with_callbacks
 from millstream._client.topic_lookup import TopicLookup, unknown_topic
 from millstream._client.watch import OVERDUE_MS, MetadataWatch
@@ -41,6 +41,7 @@ from millstream._errors import (
     UnknownTopicError,
 )
 from millstream._errors.request import CredentialsPendingError
+from millstream.shared.backoff import Backoff
 from millstream.shared.rpc_method import Method
 from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
@@ -337,7 +338,7 @@ class AsyncClient:
     def backoff(self) -> Backoff:
         """Return a new backoff sequence with the configured delays."""
         config = self.config
-        return Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self.random)
+        return client_backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self.random)
 
     async def coordinator(self, group_id: str, *, timeout_ms: int | None = None) -> NodeInfo:
         """Return the group's coordinator, which is cached after the first lookup."""

@@ -16,9 +16,10 @@ import grpc
 from millstream._client.clock import Clock
 from millstream._client.config import ClientConfig
 from millstream._client.credential_sources import Credential, CredentialSource, TokenFile
-from millstream._client.retry import Backoff, Random
+from millstream._client.retry import Random, client_backoff
 from millstream._client.token_callback import TokenCallback
 from millstream._errors.status import CREDENTIALS_PENDING_KEY
+from millstream.shared.backoff import Backoff
 from millstream.shared.secrets import plaintext_problem
 from millstream.transport.client_call import ClientCall
 from millstream.transport.header_fields import Fields
@@ -107,8 +108,8 @@ class Authenticator:
         now_ms = self._clock.monotonic_ms()
         last = self._rejections.get(address)
         if last is None or now_ms >= last.until_ms or last.credential is not credential:
-            backoff = Backoff(*_PAUSE_MS, self._random) if last is None else last.backoff
-            until_ms = now_ms + backoff.next_ms()
+            backoff = client_backoff(*_PAUSE_MS, self._random) if last is None else last.backoff
+            until_ms = now_ms + backoff.next_whole_ms()
             self._rejections[address] = _Rejection(credential, reason, backoff, until_ms)
         return []
 

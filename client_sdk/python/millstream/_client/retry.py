@@ -13,8 +13,8 @@ from millstream._errors import (
     UnknownTopicError,
     UnstableOffsetCommitError,
 )
+from millstream.shared.backoff import Backoff, RandomSource
 
-_JITTER = 0.2
 _DOUBLINGS_MAX = 30
 # These retriable errors are final for a unary call. Streams retry the first two, because their
 # metadata may be out of date. A consumer retries the last one itself, and reports a long wait.
@@ -35,36 +35,22 @@ def is_denial(error: BaseException | None) -> bool:
     return isinstance(error, PermissionDeniedError) and not error.retriable
 
 
-def pause_ms(base_ms: int, attempts: int, max_ms: int = PAUSE_MS_MAX) -> int:
-    """Return the pause after these failures. It doubles from ``base_ms`` to ``max_ms``."""
-    return max(base_ms, min(max_ms, base_ms << min(attempts, _DOUBLINGS_MAX)))
+def pause_ms(base_ms: int, attempts: int) -> int:
+    """Return the pause after these failures, for a state machine that counts its own attempts.
+    Unlike a ``Backoff``, it has neither state nor jitter."""
+    return max(base_ms, min(PAUSE_MS_MAX, base_ms << min(attempts, _DOUBLINGS_MAX)))
 
 
-class Random(Protocol):
+class Random(RandomSource, Protocol):
     """A random generator, such as ``random.Random``."""
 
     def uniform(self, low: float, high: float) -> float:
         """Return a random number between the two bounds."""
 
 
-class Backoff:
-    """Delays that double from ``base_ms`` to ``max_ms``, each spread by ±20 %."""
-
-    def __init__(self, base_ms: int, max_ms: int, random: Random) -> None:
-        self._base_ms = base_ms
-        self._max_ms = max_ms
-        self._random = random
-        self.failures = 0
-
-    def next_ms(self) -> int:
-        """The delay before the next attempt."""
-        delay = pause_ms(self._base_ms, self.failures, self._max_ms)
-        self.failures += 1
-        return int(delay * self._random.uniform(1 - _JITTER, 1 + _JITTER))
-
-    def reset(self) -> None:
-        """Go back to the shortest delay, after a success."""
-        self.failures = 0
+def client_backoff(first_ms: int, ms_max: int, random: Random) -> Backoff:
+    """Return delays that double from ``first_ms`` to ``ms_max``, each spread by ±20 %."""
+    return Backoff(first_ms, ms_max, random, jitter=(0.8, 1.2))
 
 
 def _hides(last: MillstreamError, earlier: MillstreamError) -> bool:
@@ -110,7 +96,7 @@ class Attempts:
             )
         self._last_error = error
         self._indeterminate = self._indeterminate or error.indeterminate
-        delay = max(self._backoff.next_ms(), error.retry_after_ms)
+        delay = max(self._backoff.next_whole_ms(), error.retry_after_ms)
         out_of_time = now_ms + delay >= self.deadline_ms
         spent = out_of_time or self._backoff.failures > self._retries
         if spent or not error.retriable or isinstance(error, _ANSWERS):

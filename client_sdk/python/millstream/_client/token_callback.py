@@ -11,7 +11,7 @@ from typing import Any
 
 from millstream._client.clock import Clock
 from millstream._client.credential_sources import Credential, CredentialSource
-from millstream._client.retry import Backoff, Random
+from millstream._client.retry import Random, client_backoff
 from millstream._loggers import get_logger
 from millstream._threads import BackgroundThread
 from millstream.shared.secrets import TOKEN_RULE, is_token
@@ -62,7 +62,7 @@ class TokenCallback(CredentialSource):
         self._callback = self._shared.function
         self._timeout_s = timeout_ms / 1000
         self._clock = clock
-        self._backoff = Backoff(*_BACKOFF_MS, random)
+        self._backoff = client_backoff(*_BACKOFF_MS, random)
         self._rejected = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._threads: list[BackgroundThread] = []
@@ -101,7 +101,7 @@ class TokenCallback(CredentialSource):
                     _log.warning("%s; retrying", error)
                 self.problem = str(error)
                 on_change()
-                await asyncio.sleep(self._backoff.next_ms() / 1000)
+                await asyncio.sleep(self._backoff.next_whole_ms() / 1000)
                 continue
             self._shared.last, inherited = (token, expires_at_s), None
             self._backoff.reset()

@@ -21,7 +21,7 @@ from millstream._client.config import ClientConfig
 from millstream._client.connection import AddressBook, TopicFilter
 from millstream._client.outage import Outage
 from millstream._client.reachability import Reachability
-from millstream._client.retry import Backoff, Random, is_denial
+from millstream._client.retry import Random, client_backoff, is_denial
 from millstream._errors import MillstreamError, PermissionDeniedError, ThrottledError, TimedOutError
 from millstream._loggers import get_logger
 from millstream.v1 import metadata_service_pb2 as metadata
@@ -149,7 +149,7 @@ class MetadataWatch:
     async def _keep_primary(self) -> None:
         """Keep a watch open on the current address, and move to the next one after a failure."""
         config, addresses = self._config, self._addresses
-        backoff = Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self._random)
+        backoff = client_backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self._random)
 
         def answered() -> None:
             backoff.reset()
@@ -177,14 +177,14 @@ class MetadataWatch:
             # other work.
             throttled = isinstance(self.error, ThrottledError)
             self._cluster.interrupted = not (throttled or self._standby.live)
-            await asyncio.sleep(backoff.next_ms() / 1000)
+            await asyncio.sleep(backoff.next_whole_ms() / 1000)
 
     async def _keep_standby(self) -> None:
         """Keep a watch open on a second broker, if there is one.
 
         Only the primary watch reports failures.
         """
-        slot, backoff = self._standby, Backoff(*_STANDBY_BACKOFF_MS, self._random)
+        slot, backoff = self._standby, client_backoff(*_STANDBY_BACKOFF_MS, self._random)
         while self._running:
             brokers = sorted(node.address for node in self._cluster.brokers())
             others = [address for address in brokers if address != self._primary.address]
@@ -197,7 +197,7 @@ class MetadataWatch:
             try:
                 await self._read(slot, address, backoff.reset, out_of_touch=False)
             except grpc.RpcError, MillstreamError:
-                await asyncio.sleep(backoff.next_ms() / 1000)
+                await asyncio.sleep(backoff.next_whole_ms() / 1000)
 
     async def _read(
         self, slot: _Slot, address: str, answered: Callable[[], None], out_of_touch: bool

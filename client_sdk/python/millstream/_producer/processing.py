@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from inspect import signature
 from typing import Any, Protocol
 
-from millstream._client.retry import Backoff
+from millstream._client.retry import client_backoff
 from millstream._client.transaction_input import Deserialize
 from millstream._errors import (
     ClientClosedError,
@@ -91,7 +91,9 @@ class ProcessState:
         self._stop = stop
         self._now_ms, config = core.clock.monotonic_ms, core.config
         self._timeout_ms = config.transaction_timeout_ms
-        self._backoff = Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, core.random)
+        self._backoff = client_backoff(
+            config.retry_backoff_ms, config.retry_backoff_max_ms, core.random
+        )
         self._failures: dict[tuple[Any, ...], _ProcessFailure] = {}
         # The most records for the next poll.
         self.limit = self._records_max = records_max
@@ -201,7 +203,7 @@ class ProcessState:
         else:  # A broker has rejected some output. Smaller transactions find its input record.
             self.limit = len(taken) // 2
             return 0
-        return self._backoff.next_ms() / 1000
+        return self._backoff.next_whole_ms() / 1000
 
     def _was_too_slow(self, error: Exception) -> bool:
         """True if the last call has used up the timeout, without waiting for the cluster."""

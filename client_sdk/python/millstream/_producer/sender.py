@@ -34,7 +34,7 @@ from itertools import chain
 
 from millstream._client.cluster import ClusterCache, ClusterChange, TopicInfo
 from millstream._client.config import ProducerConfig
-from millstream._client.retry import Backoff, Random
+from millstream._client.retry import Random, client_backoff
 from millstream._errors import (
     MillstreamError,
     PermissionDeniedError,
@@ -436,9 +436,9 @@ class BatchSender:
         self, queue: PartitionQueue, batch: Batch, error: MillstreamError, now_ms: int
     ) -> None:
         config = self._config
-        backoff = Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self._random)
+        backoff = client_backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self._random)
         backoff.failures = max(0, batch.attempts - 1)
-        moment_ms = now_ms + max(backoff.next_ms(), error.retry_after_ms)
+        moment_ms = now_ms + max(backoff.next_whole_ms(), error.retry_after_ms)
         queue.retry_at_ms = max(queue.retry_at_ms, moment_ms) if queue.retrying else moment_ms
         queue.retrying = True
 

@@ -367,7 +367,7 @@ class Transactions:
                 if final.fatal or not (error.retriable or isinstance(error, InternalServerError)):
                     raise copy_of(final, indeterminate=indeterminate) from None
                 self._last_error = error
-            await asyncio.sleep(backoff.next_ms() / 1000)
+            await asyncio.sleep(backoff.next_whole_ms() / 1000)
             if self._sender.fatal is not None:
                 raise copy_of(self._sender.fatal, indeterminate=indeterminate)
 

@@ -406,7 +406,7 @@ class QueueSession:
         except MillstreamError as error:
             if _is_temporary(error):
                 self._warnings.failed(error, self.now_ms())
-                pause_ms = max(self._receive_backoff.next_ms(), error.retry_after_ms)
+                pause_ms = max(self._receive_backoff.next_whole_ms(), error.retry_after_ms)
                 await asyncio.sleep(pause_ms / 1000)
             else:
                 self._failure = error
@@ -469,7 +469,7 @@ class QueueSession:
                 member.retry(call)
                 if isinstance(error, MillstreamError) and _is_temporary(error):
                     self._warnings.failed(error, self.now_ms())
-                    pause_ms = max(backoff.next_ms(), error.retry_after_ms)
+                    pause_ms = max(backoff.next_whole_ms(), error.retry_after_ms)
                 else:
                     self._failure = error
                     self._waiters.wake()

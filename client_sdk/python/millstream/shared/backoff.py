@@ -21,17 +21,23 @@ class RandomSource(Protocol):
 
 
 class Backoff:
-    """The consecutive failures of one kind of work. With ``random``, each delay is shortened by up
-    to a half, so that nodes that failed together do not retry together."""
+    """The consecutive failures of one kind of work. With ``random``, each delay is multiplied by a
+    factor within ``jitter``, so that callers that failed together do not retry together."""
 
-    __slots__ = ("_first_ms", "_ms_max", "_random", "failures", "reason", "retry_at_ms")
+    __slots__ = ("_first_ms", "_jitter", "_ms_max", "_random", "failures", "reason", "retry_at_ms")
 
     def __init__(
-        self, first_ms: int, ms_max: int | None = None, random: RandomSource | None = None
+        self,
+        first_ms: int,
+        ms_max: int | None = None,
+        random: RandomSource | None = None,
+        *,
+        jitter: tuple[float, float] = (0.5, 1.0),
     ) -> None:
         self._first_ms = first_ms
         self._ms_max = _DEFAULT_GROWTH * first_ms if ms_max is None else max(first_ms, ms_max)
         self._random = random
+        self._jitter = jitter
         self.failures = 0
         #: The arguments and the result of the last call of ``fail``.
         self.reason = ""
@@ -51,7 +57,12 @@ class Backoff:
         self.failures += 1
         if self._random is None:
             return delay_ms
-        return delay_ms * (0.5 + self._random.random() / 2)
+        low, high = self._jitter
+        return delay_ms * (low + (high - low) * self._random.random())
+
+    def next_whole_ms(self) -> int:
+        """Like ``next_ms``, rounded down."""
+        return int(self.next_ms())
 
     def next_s(self) -> float:
         """Like ``next_ms``, in seconds."""
@@ -60,7 +71,7 @@ class Backoff:
     def fail(self, reason: str, now_ms: int) -> None:
         """Count a failure, and schedule the retry on the monotonic clock."""
         self.reason = reason
-        self.retry_at_ms = now_ms + int(self.next_ms())
+        self.retry_at_ms = now_ms + self.next_whole_ms()
 
     def reset(self) -> None:
         """Forget the failures."""

@@ -4,8 +4,9 @@ import random
 
 import pytest
 
-from millstream._client.retry import Attempts, Backoff
+from millstream._client.retry import Attempts
 from millstream._errors import TimedOutError, UnavailableError
+from millstream.shared.backoff import Backoff
 
 
 def attempts_until(deadline_ms: int) -> Attempts:

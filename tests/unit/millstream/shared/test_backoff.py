@@ -29,3 +29,9 @@ def test_a_recorded_failure_schedules_its_retry_and_keeps_its_reason():
     assert (backoff.reason, backoff.retry_at_ms) == ("the disk is full", 5_640)
     backoff.reset()
     assert (backoff.reason, backoff.retry_at_ms) == ("", 0)
+
+
+def test_the_jitter_can_spread_a_delay_in_both_directions():
+    backoff = Backoff(100, 100, Random(1), jitter=(0.8, 1.2))
+    delays = {backoff.next_whole_ms() for _ in range(100)}
+    assert 80 <= min(delays) < 100 < max(delays) <= 120
