@@ -6,7 +6,6 @@ suggests the closest known name. The error for an unsupported Kafka setting says
 instead.
 """
 
-import difflib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Self
@@ -28,6 +27,7 @@ from millstream.shared.secrets import (
     masked,
     plaintext_problem,
 )
+from millstream.shared.wording import similar
 
 _log = get_logger("millstream")
 
@@ -499,7 +499,7 @@ def _known_name(table: type[ClientConfig], name: str, *, from_mapping: bool = Fa
     reason = unsupported_reason(dotted(normal))
     if reason is not None:
         raise InvalidConfigError(reason)
-    nearest = difflib.get_close_matches(normal, [*own, *SYNONYMS], n=1, cutoff=0.5)
+    nearest = similar(normal, [*own, *SYNONYMS], similarity=0.5)
     hint = f"; did you mean {dotted(nearest[0])}?" if nearest else ""
     raise InvalidConfigError(f"unknown setting {masked(repr(name))}{hint}")
 

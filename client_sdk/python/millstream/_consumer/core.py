@@ -74,6 +74,7 @@ from millstream._group.types import (
 from millstream._loggers import get_logger
 from millstream._typed.codecs.model import Codec
 from millstream._typed.decoding import WriterSchemas
+from millstream.shared.wording import counted
 from millstream.v1.broker_service_pb2 import Position
 
 _offsets_log = get_logger("millstream.offsets")
@@ -819,7 +820,7 @@ class ConsumerCore:
 def _describe(partitions: Collection[TopicPartition]) -> str:
     """A short description for the log."""
     first = min(partitions)
-    more = f" and {len(partitions) - 1} more partitions" if len(partitions) > 1 else ""
+    more = f" and {counted(len(partitions) - 1, 'more partition')}" if len(partitions) > 1 else ""
     return f"{first.topic}-{first.partition}{more}"
 
 

@@ -1,6 +1,5 @@
 """The arguments of a queue's consumer, and the changes of the queue that they ask for. No I/O."""
 
-import difflib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from enum import Enum
@@ -11,6 +10,7 @@ from millstream._errors import InvalidConfigError, InvalidRequestError, Permissi
 from millstream._handlers.retries import RetryDelays, check_attempts, check_delays
 from millstream.record.dead_letters import default_dead_letter_topic
 from millstream.record.queue_headers import HIDDEN_TOPIC
+from millstream.shared.wording import similar
 from millstream.v1 import queue_service_pb2 as pb
 
 # The coordinator's limits, which its errors state with other names and units.
@@ -113,7 +113,7 @@ def check_option_names(names: Iterable[str]) -> None:
     for name in names:
         if name in _MISTAKES:
             raise InvalidConfigError(_MISTAKES[name])
-        nearest = difflib.get_close_matches(name, [*_ARGUMENTS, *settings], n=1, cutoff=0.7)
+        nearest = similar(name, [*_ARGUMENTS, *settings], similarity=0.7)
         if nearest and nearest[0] in _ARGUMENTS:
             raise InvalidConfigError(f"unknown argument {name!r}; did you mean {nearest[0]}?")
 

@@ -19,6 +19,7 @@ from millstream._search.results import (
     hit_from_proto,
     progress_from_proto,
 )
+from millstream.shared.wording import counted
 from millstream.v1 import search_service_pb2 as pb
 
 _log = get_logger("millstream.search")
@@ -124,6 +125,5 @@ def _describe(failures: tuple[SearchFailure, ...]) -> str:
     named = [str(failure) for failure in failures[:_FAILURES_NAMED_MAX]]
     if len(failures) > len(named):
         named.append(f"and {len(failures) - len(named)} more")
-    count = len(set(map(_place, failures)))
-    partitions = "1 partition" if count == 1 else f"{count} partitions"
+    partitions = counted(len(set(map(_place, failures))), "partition")
     return f"{partitions} could not be searched completely: {'; '.join(named)}"

@@ -228,7 +228,7 @@ class Shipper:
         thread = BackgroundThread(self._run, "millstream-logging")
         self._thread, self._starter = thread, threading.get_ident()
         try:
-            # Start both now. From version 3.12, Python starts no threads while it exits.
+            # Start both now, because Python starts no threads while it exits.
             self._delivery.start()
             thread.start()
         except (RuntimeError, OSError, UnsupportedError) as error:
