@@ -1,10 +1,13 @@
 """Frees the records of earlier polls at the pace at which new records are created.
 
-Python starts a garbage collection once it has created 700 containers more than it has freed, and
+Python starts a garbage collection once it has created 2,000 containers more than it has freed, and
 glibc returns memory to the kernel when much of it is free. Without this module, each poll would
-create thousands of records, and the application would then free them all at once. The collections
-and page faults cost about as much as decoding. If an old record is freed for each new record, both
-counts stay level, and no setting of the process has to change.
+create thousands of records, and the application would then free them all at once. If an old record
+is freed for each new record, both counts stay level, and no setting of the process has to change.
+
+Without this module, a consumer of 100-byte records needs 15 % more CPU time with ``getmany``, 12 %
+more with ``max.poll.records=10000``, and 4 % more in a loop over the consumer (Python 3.14, the
+medians of 15 pairs of runs).
 
 This module does no I/O.
 """
