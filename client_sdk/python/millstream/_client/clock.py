@@ -1,10 +1,12 @@
 """The SDK's only access to the system's clocks and to randomness. Tests pass in fakes."""
 
 import random
-import sys
 import time
 from collections.abc import Callable
-from typing import Any, Protocol
+from importlib.machinery import BuiltinImporter
+from importlib.util import module_from_spec
+from types import ModuleType
+from typing import Protocol
 
 from millstream._client.retry import Random
 
@@ -19,20 +21,23 @@ class Clock(Protocol):
         """Seconds since the Unix epoch. This clock may jump."""
 
 
-def _real(name: str) -> Any:
-    """Return the original function of the ``time`` module, even if freezegun has replaced it."""
-    frozen = sys.modules.get("freezegun.api")
-    return getattr(frozen, f"real_{name}", None) or getattr(time, name)
+def _own_time_module() -> ModuleType:
+    """Load a private instance of the ``time`` module, which no test library has patched."""
+    spec = BuiltinImporter.find_spec("time")
+    assert spec is not None
+    module = module_from_spec(spec)
+    BuiltinImporter.exec_module(module)
+    return module
+
+
+_time = _own_time_module()
 
 
 class Real:
-    """Clocks that keep running while freezegun stops time in a test, so that waits still finish.
+    """Clocks that keep running while a test has stopped the time, so that waits still finish."""
 
-    They are class attributes, because freezegun replaces only module attributes.
-    """
-
-    monotonic: Callable[[], float] = staticmethod(_real("monotonic"))
-    monotonic_ns: Callable[[], int] = staticmethod(_real("monotonic_ns"))
+    monotonic: Callable[[], float] = staticmethod(_time.monotonic)
+    monotonic_ns: Callable[[], int] = staticmethod(_time.monotonic_ns)
 
 
 class SystemClock:

@@ -47,8 +47,8 @@ class DueCallbacks:
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
-        # The thread that is calling the callbacks, or 0.
-        self.running = 0
+        # True while a thread calls the callbacks, one of which may itself poll.
+        self.is_running = False
         # The callbacks' first arguments, whose count is the number of callbacks that remain.
         self._errors: list[Iterator[MillstreamError | None]] = []
         self._calls: list[Iterator[object]] = []

@@ -9,7 +9,7 @@ such as Ctrl-C may interrupt an append at any point. The accumulator then create
 its own drafts. The old intake's drafts are left as they are, and their complete records are sent.
 """
 
-import sys
+import threading
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -29,7 +29,6 @@ from millstream._producer.batch import (
     BatchDraft,
     DeliveryCallback,
 )
-from millstream._producer.frames import is_running
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 from millstream._producer.partitioner import partitioner_of
 from millstream._producer.record_input import (
@@ -186,6 +185,8 @@ class RecordIntake:
         self.granted = 0
         # Empty while a thread appends. Popping from and appending to a list is cheaper than a lock.
         self._turn = [None]
+        # The thread that appended last. A call that interrupts its append must not wait for it.
+        self._appender = 0
         # Senders of logs pass the same headers with every record: as given, converted, and sized.
         self._last_headers: tuple[object, RecordHeaders, int] = (None, (), 0)
 
@@ -221,6 +222,7 @@ class RecordIntake:
         while True:
             try:
                 turn.pop()
+                self._appender = threading.get_ident()
                 break
             except IndexError:
                 intake = self._next_intake()
@@ -283,8 +285,7 @@ class RecordIntake:
         This is the same intake if the other append finishes soon, and a new one if that append is
         blocked or was interrupted by this call.
         """
-        caller = sys._getframe(1)
-        if not is_running(_APPENDS, caller.f_back):
+        if self._appender != threading.get_ident():
             for _ in range(_TURN_MS):
                 if self._turn:
                     return self
@@ -357,6 +358,7 @@ class RecordIntake:
         while True:
             try:
                 turn.pop()
+                self._appender = threading.get_ident()
                 break
             except IndexError:
                 intake = self._next_intake()
@@ -633,6 +635,3 @@ def _record_sizes(
 
 def _is_immutable(header: tuple[str, Any]) -> bool:
     return type(header) is tuple and type(header[1]) is bytes
-
-
-_APPENDS = (RecordIntake.append.__code__, RecordIntake.append_many.__code__)

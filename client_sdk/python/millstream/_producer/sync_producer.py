@@ -1,7 +1,5 @@
 """``Producer``: sends records from any thread, without an event loop."""
 
-import sys
-import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -42,7 +40,6 @@ from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
 from millstream._producer.delays import Delays
 from millstream._producer.dispatcher import ProducerDispatcher
-from millstream._producer.frames import is_running
 from millstream._producer.inputs import Inputs, check_all_taken
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_blocking
@@ -646,20 +643,21 @@ class Producer(UnsupportedProducerNames):
         """Call all pending callbacks in this thread, and return how many were called."""
         count = 0
         while self._due:
-            waiting = [due for due in tuple(self._due) if not (due.running and _is_called(due))]
+            waiting = [due for due in tuple(self._due) if not due.is_running]
             if not waiting:
                 break
             count += sum(map(self._call, waiting))
         return count
 
     def _call(self, due: DueCallbacks) -> int:
-        if due.running and _is_called(due):
+        if due.is_running:
             return 0
-        due.running = threading.get_ident()
         try:
+            # Python runs signal handlers only at calls and loops, so Ctrl-C cannot leave this set.
+            due.is_running = True
             count = due.run()
         finally:
-            due.running = 0
+            due.is_running = False
         self._accumulator.release(due.batch)  # Do this first, in case an interrupt arrives.
         if self._dispatcher.memory_waiters:
             self._thread.call_soon(self._dispatcher.memory_freed)
@@ -686,20 +684,6 @@ class Producer(UnsupportedProducerNames):
             self._accumulator.release(batch)
             if self._dispatcher.memory_waiters:
                 self._dispatcher.memory_freed()
-
-
-def _is_called(due: DueCallbacks) -> bool:
-    """Return True if callbacks that are marked as running really are running.
-
-    They may run in another thread, or further up this thread's stack if a callback polls. The mark
-    is stale if an interrupted call in this thread has left it behind.
-    """
-    if due.running != threading.get_ident():
-        return True
-    return is_running(_CALL, sys._getframe(2))
-
-
-_CALL = (Producer._call.__code__,)
 
 
 def _records(batches: list[Batch]) -> int:
