@@ -6,6 +6,8 @@ import logging
 import logging.handlers
 import subprocess
 import sys
+from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
@@ -112,14 +114,28 @@ def test_each_access_line_of_a_connection_has_the_trace_of_its_own_request():
     assert {json.loads(line).get("trace_id") for line in invalid} == {None}
 
 
+def test_gunicorns_access_line_has_the_trace_in_its_environment():
+    glogging = pytest.importorskip("gunicorn.glogging")
+    span = TRACER.start_span("request")
+    request = {"REQUEST_METHOD": "GET", "RAW_URI": "/", "SERVER_PROTOCOL": "HTTP/1.1"}
+    response = SimpleNamespace(status="500 Internal Server Error", headers=[])
+    found = []
+    for environ in (request | {"opentelemetry-flask.span_key": span}, request):
+        logger = glogging.Logger.__new__(glogging.Logger)  # Its constructor configures logging.
+        atoms = glogging.SafeAtoms(logger.atoms(response, [], environ, timedelta()))
+        record = logging.LogRecord("gunicorn.access", logging.INFO, "", 0, "%(r)s", (atoms,), None)
+        found.append(trace_id_of(record))
+    assert found == [f"{span.get_span_context().trace_id:032x}", None]
+
+
 def test_a_buffered_access_line_does_not_get_the_trace_of_a_later_request():
     output = logging.StreamHandler(io.StringIO())
     output.setFormatter(JsonFormatter())
-    logger = logging.Logger("gunicorn.access")
+    logger = logging.Logger("werkzeug")
     logger.addHandler(logging.handlers.MemoryHandler(2, target=output))
     spans = [TRACER.start_span("request") for _ in range(2)]
     for span in spans:
         variables = {"logger": logger, "environ": {"opentelemetry-flask.span_key": span}}
-        exec("logger.info('GET /')", {"__name__": "gunicorn.glogging"}, variables)
+        exec("logger.info('GET /')", {"__name__": "werkzeug.serving"}, variables)
     found = [json.loads(line).get("trace_id") for line in output.stream.getvalue().splitlines()]
     assert found == [None, f"{spans[1].get_span_context().trace_id:032x}"]

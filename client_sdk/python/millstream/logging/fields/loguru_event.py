@@ -3,6 +3,8 @@
 loguru gives a ``logging.Handler`` a new record whose message is the rendered line, with a prefix
 and a traceback. With ``enqueue=True``, that record also has the time and the process of the queue's
 reader. Only the caller of the handler still has the original, so this module finds it on the stack.
+loguru's public way to get the event is a sink with a ``write`` method. A handler cannot be one,
+because loguru would call its ``flush`` after every line, and so wait for each delivery.
 """
 
 import logging

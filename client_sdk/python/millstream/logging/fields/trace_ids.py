@@ -11,7 +11,7 @@ import inspect
 import logging
 import sys
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from types import FrameType
 from typing import Any
@@ -26,7 +26,7 @@ _FIELDS_OF_ERROR = "_millstream_trace"
 _SPAN_OF_FLASK = "opentelemetry-flask.span_key"
 # Daphne's runserver logs to django.channels.server.
 _ACCESS_LOGGERS = frozenset(
-    {"django.server", "django.channels.server", "gunicorn.access", "uvicorn.access", "werkzeug"}
+    {"django.server", "django.channels.server", "uvicorn.access", "werkzeug"}
 )
 
 
@@ -88,7 +88,10 @@ def _possible_spans(record: logging.LogRecord) -> Iterator[Any]:
     from the outside in. The traceback keeps the variables of the instrumentation's frames."""
     yield sys.modules[_TRACING].get_current_span()
     yield getattr(getattr(record, "request", None), _SPAN_OF_REQUEST, None)
-    if record.name in _ACCESS_LOGGERS:
+    if record.name == "gunicorn.access" and isinstance(record.args, Mapping):
+        # The access log format names a variable of the WSGI environment as {NAME}e.
+        yield from (record.args.get(f"{{{name}}}e") for name in (_SPAN_OF_REQUEST, _SPAN_OF_FLASK))
+    elif record.name in _ACCESS_LOGGERS:
         yield _span_of_response(record)
     for frame, _ in traceback.walk_tb(record.exc_info[2] if record.exc_info else None):
         if frame.f_globals.get("__name__", "").startswith(_INSTRUMENTATIONS):
@@ -98,8 +101,9 @@ def _possible_spans(record: logging.LogRecord) -> Iterator[Any]:
 def _span_of_response(record: logging.LogRecord) -> Any:
     """Return the span of the request whose response a server is logging, or None.
 
-    An access line has only texts, but the function that sends the response is among its callers.
-    Only variables of one request are read, because a connection serves many.
+    These servers have no hook for the access line, and pass it only texts. However, the function
+    that sends the response is among its callers. Only variables of one request are read, because a
+    connection serves many.
     """
     for frame in _callers_of(record):
         module = frame.f_globals.get("__name__", "")
@@ -109,7 +113,7 @@ def _span_of_response(record: logging.LogRecord) -> Any:
             return getattr(frame.f_locals["request"], _SPAN_OF_REQUEST, None)
         if module == "wsgiref.simple_server":  # Django's runserver has one handler per request.
             return _span_in(getattr(frame.f_locals.get("self"), "environ", {}))
-        if module in ("gunicorn.glogging", "werkzeug.serving") and "environ" in frame.f_locals:
+        if module == "werkzeug.serving" and "environ" in frame.f_locals:
             return _span_in(frame.f_locals["environ"])
     return None
 
