@@ -9,7 +9,7 @@ The library of a format is imported when its first record is decoded.
 """
 
 #: Names this rendering. Sealed files store the text, so raise it whenever a text changes.
-DECODER_VERSION = 1
+DECODER_VERSION = 2
 
 #: The id of a schema with which records were decoded, and True for their keys, False for values.
 SchemaUse = tuple[int, bool]

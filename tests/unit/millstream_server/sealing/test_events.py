@@ -244,7 +244,7 @@ def test_the_golden_files_of_format_5_can_be_read_and_refreshed():
     assert disk.open(source).format_version == 5
     assert rows_in(disk.filled(source)) == rows_in(batches)
     assert lines_in(disk, source)[:120] == [(None, text_of(order(n))) for n in range(120)]
-    assert 0 < len(stale_groups(disk, source, shop)) < len(disk.open(source).groups)
+    assert stale_groups(disk, source, shop), "an earlier decoder has written its text"
     assert lines_in(disk, disk.rewrite(source)) == lines_in(disk, disk.seal(batches))
 
 
