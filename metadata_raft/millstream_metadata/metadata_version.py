@@ -177,6 +177,16 @@ class NewerMetadataError(Exception):
         )
 
 
+def describe_too_old(version: int) -> str:
+    """Return the upgrade step for a node that has met a running cluster of this version."""
+    return (
+        f"the running cluster is at metadata version {version}, and a rolling upgrade to this "
+        f"release needs version {OLDEST_VERSION}. Start this node with its previous release again. "
+        "Then upgrade all nodes to 0.7.0 without metadata.version.max, or stop all nodes and "
+        "upgrade them together"
+    )
+
+
 def check_supported(version: int) -> None:
     """Raise NewerMetadataError if this software does not support the version."""
     if version > LATEST_VERSION:

@@ -68,7 +68,9 @@ def test_a_cluster_of_0_6_0_is_upgraded_only_after_a_full_stop(tmp_path):
             with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
                 wait_until(lambda: admin.describe_quorum().metadata_version == OLDEST_VERSION)
                 assert "upgrade" in start_until_exit(cluster, broker)
-                assert "upgrade" in start_until_exit(cluster, voter)
+                cluster.restart(voter.name)
+                wait_until(lambda: "upgrade the node" in voter.log_path.read_text(), "a rejection")
+                cluster.kill(voter.name)
                 for node in (voter, broker):
                     released.run_version(node)
                     cluster.restart(node.name)
@@ -76,6 +78,26 @@ def test_a_cluster_of_0_6_0_is_upgraded_only_after_a_full_stop(tmp_path):
                 wait_until(lambda: admin.describe_quorum().metadata_version == LATEST_VERSION)
             wait_in_sync(cluster)
             check_nothing_lost(cluster, writer)
+
+
+def test_the_only_voter_stops_while_a_broker_of_0_6_0_runs(tmp_path):
+    old = released.unpack_release(tmp_path, RELEASES["0.6.0"])
+    with ReservedPorts() as ports:
+        numbers = ports.take_all([0] * port_count(1, 1, 1))
+        shape = {"metadata": 1, "brokers": 1, "coordinators": 1}
+        plan = plan_cluster(tmp_path / "cluster", numbers, cluster_id="old", **shape)
+        (voter,) = plan.with_role("metadata")
+        prepare = partial(released.format_with, old)
+        with LocalCluster(plan, command=released.command, prepare=prepare) as cluster:
+            cluster.start()
+            cluster.kill(voter.name)
+            released.run_version(voter)
+            assert "upgrade all nodes to 0.7.0" in start_until_exit(cluster, voter)
+            released.run_version(voter, old)
+            cluster.restart(voter.name)
+            cluster.wait_ready()
+            with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+                assert admin.describe_quorum().metadata_version == 16
 
 
 @pytest.mark.parametrize("name", cases(RELEASE_NAMES, default=RELEASE_NAMES[-1:]))

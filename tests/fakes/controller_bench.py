@@ -51,6 +51,7 @@ class ControllerBench:
             "heartbeat_gather_ms": 0,
             "probe_interval_ms": 1,
             "reconnect_grace_ms": 1,
+            "old_nodes_wait_ms": 0,
         }
         values.update(config)
         made: list[InstantConsensus] = []

@@ -106,6 +106,7 @@ class MetadataApp:
         metrics: CollectorRegistry,
         probe: ReconnectProbe | None = None,
         dial: Dial = dial_plaintext,
+        fail_stop: FailStop = exit_process,
     ) -> None:
         """Starts nothing. Raises ValueError for a bad configuration."""
         config.validate()
@@ -132,6 +133,7 @@ class MetadataApp:
             self._metrics,
             self._version_limits,
             dial,
+            fail_stop,
         )
         self.liveness = NodeLiveness(
             self.controller, identity, config, clock, probe or TcpReconnectProbe(), self._metrics

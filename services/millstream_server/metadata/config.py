@@ -77,6 +77,9 @@ class MetadataConfig(Struct, frozen=True):
     # limit. Until the cluster has the latest version, it checks the members at this interval.
     metadata_version_max: int = 0
     metadata_version_check_interval_ms: int = 500
+    # Before it raises a version below the oldest one, a controller waits this long for running
+    # nodes of an older release to reconnect.
+    old_nodes_wait_ms: int = 5_000
     # Values for what requests leave unset.
     defaults: ClusterDefaults = field(default_factory=ClusterDefaults)
     restore: RestoreConfig = field(default_factory=RestoreConfig)

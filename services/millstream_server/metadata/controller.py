@@ -21,10 +21,12 @@ from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
 from millstream_metadata.decisions.version import VersionLimit, check_proposable, decide_start
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import OLDEST_VERSION, describe_too_old
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
+from millstream_raft.interfaces import FailStop
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.log_survey import survey_logs
 from millstream_server.metadata.metrics import MetadataMetrics
@@ -57,10 +59,13 @@ class Controller:
         metrics: MetadataMetrics,
         version_limits: Callable[[], list[VersionLimit]],
         dial: Dial,
+        fail_stop: FailStop,
     ) -> None:
         """``version_limits`` returns the members that hold the metadata version back."""
         self._version_limits = version_limits
         self._dial = dial
+        self._fail_stop = fail_stop
+        self._has_met_old_node = False
         self._consensus = consensus
         self._replicated = replicated
         self._identity = identity
@@ -95,6 +100,11 @@ class Controller:
         """The members that hold the metadata version back. Empty unless this node is the active
         controller, because only that node receives all reports."""
         return self._version_limits() if self.is_active else []
+
+    def note_waiting_node(self, report: command_pb.MetadataVersionReport) -> None:
+        """Take note of a node that tries to register while this controller is not active."""
+        if min(report.supported, report.configured_max or report.supported) < OLDEST_VERSION:
+            self._has_met_old_node = True
 
     def on_activity(self, callback: ActivityCallback) -> None:
         """Call ``callback(True)`` when this node becomes the active controller and
@@ -314,8 +324,18 @@ class Controller:
         command = command_pb.MetadataCommand(controller_elected=elected)
         epoch = (await self._propose([command], controller_epoch=0)).number
         if commands := decide_start(self.image, self._version_limits()):
+            if self.image.nodes.keys() - {self._identity.node_id}:
+                await self._stop_if_old_nodes_run()
             await self._propose(commands, controller_epoch=epoch)
         return epoch
+
+    async def _stop_if_old_nodes_run(self) -> None:
+        """The raise cannot be undone, and would lock out the running nodes of an older release.
+        A cluster's only voter learns of them only from their attempts to register."""
+        self._has_met_old_node = False
+        await asyncio.sleep(self._config.old_nodes_wait_ms / 1000)
+        if self._has_met_old_node:
+            self._fail_stop(describe_too_old(self.image.metadata_version))
 
     def _activate(self, epoch: int) -> bool:
         if not self._consensus.is_leader or self.image.controller_epoch != epoch:

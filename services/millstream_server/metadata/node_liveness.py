@@ -153,6 +153,7 @@ class NodeLiveness:
     ) -> tuple[NodeSessionStream, pb.Registered]:
         """Register a node and open its session. Raises ServiceError."""
         if not self._controller.is_active:
+            self._controller.note_waiting_node(registration.metadata_versions)
             raise self._controller.not_controller()
         known = self._controller.image.node(registration.node_id)
         if known is not None and _session(known) in self._ending:

@@ -464,7 +464,13 @@ class Node:
                 fail_stop=self._fail_stop,
             )
             self._metadata = MetadataApp(
-                metadata_config, identity, quorum, clock=self._clock, dial=dial, **ports
+                metadata_config,
+                identity,
+                quorum,
+                clock=self._clock,
+                dial=dial,
+                fail_stop=self._fail_stop,
+                **ports,
             )
             attach_backup_import(self._metadata.controller, metadata_config, self._clock)
             ask = partial(

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 
-from millstream_metadata.metadata_version import OLDEST_VERSION
+from millstream_metadata.metadata_version import FIRST_VERSION, OLDEST_VERSION, describe_too_old
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import DescribeQuorumResponse
 from millstream_server.node.quorum.voter_reports import describe_quorum_at
@@ -31,13 +31,7 @@ async def check_running_version(voters: Mapping[int, str], dial: Dial) -> None:
     deadline_s = loop.time() + _REPLAY_S
     while (version := max(one.quorum.metadata_version for one in descriptions)) < OLDEST_VERSION:
         if loop.time() >= deadline_s:
-            raise ServiceError(
-                Reason.CLUSTER_MISMATCH,
-                f"the running cluster is at metadata version {version or 1}, and a rolling upgrade "
-                f"to this release needs version {OLDEST_VERSION}. Start this node with its "
-                "previous release again. Then upgrade all nodes to 0.7.0 without "
-                "metadata.version.max, or stop all nodes and upgrade them together",
-            )
+            raise ServiceError(Reason.CLUSTER_MISMATCH, describe_too_old(version or FIRST_VERSION))
         await asyncio.sleep(_PAUSE_S)
         descriptions += await _describe(voters, dial)
 
