@@ -11,7 +11,6 @@ from millstream.record import parse_header
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.image import TopicState
-from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -91,7 +90,6 @@ class Log:
 
 
 class _Image:
-    metadata_version = LATEST_VERSION
     clock = ClockState()
     schemas = SchemaRegistry()
 
