@@ -10,7 +10,7 @@ from tests.cluster.scraping import values
 from tests.waiting import wait_until
 
 _COPIES_MIN = 4
-_EXPECTED_REJECTIONS = ("file has format 3", "column append_time differs")
+_EXPECTED_REJECTION = "column append_time differs"
 SEALING_CONFIG = {
     "log.seal.bytes": 64 * 1024,
     "log.seal.niceness": 0,
@@ -80,12 +80,11 @@ class SealedTopic:
         )
 
     def check_rejected_copies(self) -> None:
-        """Followers may reject only the files that were sealed before the metadata version rose,
-        and those from which they have fetched merged batches to catch up. Such a batch has one
-        append time for all its records."""
+        """Followers may reject only the files from which they have fetched merged batches to catch
+        up. Such a batch has one append time for all its records."""
         # The counters cover only the time since the latest start.
         logs = [node.log_path.read_text().rpartition('"starting"')[2] for node in self._brokers]
-        expected = [sum(map(log.count, _EXPECTED_REJECTIONS)) for log in logs]
+        expected = [log.count(_EXPECTED_REJECTION) for log in logs]
         assert self.count_copies("rejected") == expected
 
     def read_from(self, broker: NodePlan) -> list[ReadRecord]:
