@@ -9,16 +9,10 @@ from copy import deepcopy
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from millstream.shared.alert_kinds import is_observing
 from millstream.v1 import alert_service_pb2 as public
 from millstream.v1.dashboard_service_pb2 import Dashboard
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream_metadata.mappings import updated
-from millstream_metadata.metadata_version import (
-    OBSERVING_RULES_VERSION,
-    check_alert_options_allowed,
-    check_allowed,
-)
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 #: The number of former definitions of policies that searches can mention.
@@ -84,18 +78,6 @@ class StoredDestination(Struct, frozen=True):
 def destination_kind_name(kind: "public.AlertDestinationKind.ValueType") -> str:
     """Return ``slack`` for ALERT_DESTINATION_KIND_SLACK. Raises ValueError for an unknown kind."""
     return public.AlertDestinationKind.Name(kind).removeprefix("ALERT_DESTINATION_KIND_").lower()
-
-
-def check_rule_allowed(kind: "public.AlertKind.ValueType", version: int) -> None:
-    """Raise ServiceError UNSUPPORTED if some broker may not know this kind of rule."""
-    if is_observing(kind):
-        check_allowed("alert rules on consumers and health", OBSERVING_RULES_VERSION, version)
-
-
-def check_destination_allowed(kind: "public.AlertDestinationKind.ValueType", version: int) -> None:
-    """Raise ServiceError UNSUPPORTED if a node with this metadata version may not know the kind."""
-    if kind > public.ALERT_DESTINATION_KIND_ALERTMANAGER:
-        check_alert_options_allowed("destinations of this kind", version)
 
 
 class Catalog(Struct, frozen=True):

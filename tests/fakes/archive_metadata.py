@@ -2,7 +2,7 @@
 
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image_codec import decode_image, encode_image
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
 from tests.fakes import metadata_images as images
@@ -19,7 +19,7 @@ def commit_of(sequence=1, previous_head="", resumes=False, **fields):
 class ArchiveMetadata:
     """Has at most one topic. After each request, it checks that a snapshot preserves the image."""
 
-    def __init__(self, *, has_archive=False, version=ARCHIVE_VERSION):
+    def __init__(self, *, has_archive=False, version=OLDEST_VERSION):
         image = images.image_with(1, 2)
         self.image = images.after(image, images.raise_version(image, version))
         self._defaults = ClusterDefaults(

@@ -4,7 +4,6 @@ import pytest
 
 from millstream_metadata.archive import ArchiveState, DeletedTopic
 from millstream_metadata.delta import delta_between
-from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import ServiceError
 from tests.fakes import metadata_images as images
 from tests.fakes.archive_metadata import ArchiveMetadata, commit_of
@@ -36,7 +35,7 @@ def test_a_replaced_archive_loses_its_pointers_and_rejects_late_commits(metadata
 
 
 def test_a_cluster_with_older_nodes_cannot_be_bound():
-    image = ArchiveMetadata(version=ARCHIVE_VERSION - 1).image
+    image = ArchiveMetadata(version=7).image
     applied = images.apply(image, images.command(bind_archive={"archive_id": "a1"}))
     assert applied.result.reason == "UNSUPPORTED"
 

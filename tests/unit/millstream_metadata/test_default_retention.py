@@ -10,12 +10,12 @@ from millstream_metadata.default_retention import (
     setting_records,
 )
 from millstream_metadata.image_codec import decode_image, encode_image
-from millstream_metadata.metadata_version import RETENTION_VERSION
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 
 
-def cluster(*reports, version=RETENTION_VERSION, has_topics=True):
+def cluster(*reports, version=OLDEST_VERSION, has_topics=True):
     """Return the image of brokers 1 and 2 after these reports."""
     image = images.image_with(1, 2)
     topics = [images.add_topic(1, (1,))] if has_topics else []
@@ -75,6 +75,6 @@ def test_overdue_records_on_the_last_broker_to_report_suspend_the_default_everyw
 
 
 def test_nothing_is_stored_below_the_metadata_version():
-    image = cluster(version=RETENTION_VERSION - 1)
+    image = cluster(version=5)
     for command in (report(1, 7), confirm(7)):
         assert images.apply(image, command).result.reason == "UNSUPPORTED"

@@ -8,7 +8,7 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import security_records as records
 from millstream_metadata.decisions.nodes import decide_log_topics
 from millstream_metadata.image_codec import decode_image, encode_image
-from millstream_metadata.metadata_version import LOG_TOPICS_VERSION
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.log_topics import ClusterLogTopics
@@ -61,7 +61,7 @@ def image_at(version):
 
 
 def image_with_log_topics():
-    image = image_at(LOG_TOPICS_VERSION)
+    image = image_at(OLDEST_VERSION)
     return images.after(
         image,
         *decide_log_topics(image, registration(image, 1, "logs", "logs.*")),

@@ -7,12 +7,10 @@ import pytest
 
 from millstream_metadata.clock.timeline import unexplained_ms
 from millstream_metadata.decisions.version import own_report
-from millstream_metadata.metadata_version import CLOCK_VERSION
 from millstream_server.cluster.clock.cluster_clock import ClusterClock
 from millstream_server.cluster.clock.health import clock_findings
 from tests.fakes.controller_bench import ControllerBench
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import until
 
 MINUTE_MS = 60_000
 DAY_MS = 86_400_000
@@ -77,7 +75,6 @@ async def upgraded():
     nodes = Nodes()
     await nodes.bench.consensus.start()
     await nodes.register()
-    await until(lambda: nodes.bench.controller.image.metadata_version >= CLOCK_VERSION)
     yield nodes
     await nodes.bench.app.stop()
 
