@@ -10,6 +10,7 @@ import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, search
 from millstream.testing import Cluster
+from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster import released
 from tests.cluster.embedded_node import EmbeddedNode
@@ -186,7 +187,9 @@ def test_the_manual_leads_to_a_first_user_who_logs_in_from_another_machine(tmp_p
 @pytest.mark.full
 def test_the_sdk_of_the_last_release_works_through_a_named_listener(tmp_path):
     release = released.unpack_release(tmp_path, LAST_RELEASE)
-    with Cluster(2, listeners="127.0.0.1:0,EXTERNAL://127.0.0.1:0", num_partitions=2) as cluster:
+    # That SDK cannot place keys in the topics of a later metadata version.
+    settings = {"num_partitions": 2, "metadata_version_max": OLDEST_VERSION}
+    with Cluster(2, listeners="127.0.0.1:0,EXTERNAL://127.0.0.1:0", **settings) as cluster:
         servers = cluster.bootstrap_servers_of("EXTERNAL")
         with (
             released.program(release, servers, TOPIC) as found,
