@@ -73,9 +73,9 @@ async def check_schema(
         schema=messages.schema_message(schema),
         normalize=normalize,
         version=messages.version_number(version) or None,
-        compatibility=messages.LEVELS.number_of(compatibility),
+        compatibility=LEVELS.number_of(compatibility),
     )
-    level = messages.LEVELS.name_of(response.compatibility)
+    level = LEVELS.name_of(response.compatibility)
     return SchemaCheck(tuple(response.problems), level, response.registered_version or None)
 
 

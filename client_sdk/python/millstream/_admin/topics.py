@@ -11,6 +11,7 @@ from millstream._admin.types import (
 from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
 from millstream._errors import InvalidConfigError, UnknownTopicError
+from millstream.shared.units import without_unit
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
@@ -171,7 +172,7 @@ async def confirm_retention(operation: Operation, settings: Mapping[str, int | s
     numbers = {}
     for setting, value in settings.items():
         try:
-            numbers[setting] = int(_config_text(setting, value))
+            numbers[setting] = int(without_unit(setting, str(value)))
         except ValueError:
             raise InvalidConfigError(
                 f"{setting}: {value!r} is not a valid value; write for example 1d or 50GB"

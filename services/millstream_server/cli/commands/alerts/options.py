@@ -179,7 +179,7 @@ Remind = Annotated[
 ]
 
 
-def kinds_of(above: float | Decimal | None, silence: bool, new_pattern: bool) -> list[str]:
+def kinds_of(above: object, silence: bool, new_pattern: bool) -> list[str]:
     """Return the kinds of rule that the options ask for."""
     chosen = {"threshold": above is not None, "silence": silence, "new_pattern": new_pattern}
     return [kind for kind, is_chosen in chosen.items() if is_chosen]
