@@ -21,6 +21,7 @@ from millstream._admin.schemas.types import (
 )
 from millstream._client import schema_methods as methods
 from millstream._errors import InvalidRequestError
+from millstream.shared.schema_choices import LEVELS
 
 
 async def register_schema(
