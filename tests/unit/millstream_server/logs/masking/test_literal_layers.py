@@ -2,8 +2,11 @@
 
 import json
 
+import pytest
+from msgspec.structs import replace
+
 from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.logs.parsers.definitions.rule import ParserRule
+from millstream_server.logs.parsers.definitions.rule import FieldTest, ParserRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from tests.masked_records import masked_lines
 
@@ -29,3 +32,22 @@ def test_a_parser_of_a_whole_object_hides_no_field_of_the_format_in_its_message(
 def test_a_parser_of_a_whole_object_hides_no_field_of_a_parser_of_its_message():
     parsers = ParserSet([WHOLE_OBJECT, parser("visit", r"^(?P<client>\w+) came", "client")])
     assert masked_lines(CLIENTS, ['{"msg": "ann came"}'], parsers) == ['{"msg": "MASKED-p came"}']
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "line"),
+    [
+        ("service", "pay", '{"msg": "ann came", "service": "pay",}'),
+        ("host", "web", "Jan 31 12:00:00\xa0web cart[1]: ann came"),
+        (
+            "path",
+            "/x",
+            '{"msg":"ann came","remote_addr":"::1","request":"GET /x HTTP/1.1","status":200}',
+        ),
+    ],
+)
+def test_a_repaired_or_implied_field_rules_out_no_parser_of_the_second_reading(field, value, line):
+    others = ((FieldTest(field, (value,), is_negated=True),),)
+    visit = replace(parser("visit", r"(?P<client>\w+) came", "client"), alternatives=others)
+    masked = masked_lines(CLIENTS, [line], ParserSet([WHOLE_OBJECT, visit]))
+    assert masked == [line.replace("ann", "MASKED-p")]
