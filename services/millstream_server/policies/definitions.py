@@ -145,15 +145,10 @@ def topic_rules(
     )
 
 
-def applied_policies(image: Image, topic: TopicState, log_topics: LogTopics) -> list[PolicyRecord]:
-    """Return the policies of a topic that are not paused, sorted by name."""
-    return [each for each in policies_of(image, topic, log_topics) if not is_paused(each, image)]
-
-
 def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> TopicRules:
     """Return the rules that the leaders of a topic apply."""
     parsers = rules_for(image, topic.name, log_topics)
-    records = applied_policies(image, topic, log_topics)
+    records = [each for each in policies_of(image, topic, log_topics) if not is_paused(each, image)]
     return topic_rules(
         topic.name,
         records,

@@ -19,7 +19,7 @@ from millstream_server.policies.binary_records import binary_findings, rejection
 from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
-from millstream_server.policies.definitions import applied_policies, current_rules
+from millstream_server.policies.definitions import current_rules
 from millstream_server.policies.dropped_errors import error_findings
 from millstream_server.policies.mask_checks import messages as mask_checks
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
@@ -36,6 +36,7 @@ from millstream_server.policies.rewriting.messages import (
 )
 from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.policies.serving.servicer import POLICY_SERVICE, PolicyServicer
+from millstream_server.policies.topics import policies_of
 from millstream_server.policies.unconfirmed import unconfirmed_findings
 from millstream_server.policies.unmasked_spans import span_mask_findings
 from millstream_server.runtime.rpc.table import CallTable
@@ -106,7 +107,9 @@ class BrokerPolicies:
             topic = image.topics.get(topic_id)
             self._rules.pop(topic_id, None)
             self._screens.pop(topic_id, None)
-            if topic is not None and applied_policies(image, topic, self._log_topics):
+            # Paused policies count, so that long lines are marked as checked. Otherwise a leader of
+            # 0.7.0 would sample their pieces apart from their traces.
+            if topic is not None and policies_of(image, topic, self._log_topics):
                 self._topic_ids.add(topic_id)
             else:
                 self._topic_ids.discard(topic_id)
@@ -115,6 +118,8 @@ class BrokerPolicies:
 
     def may_change(self, append: Append) -> bool:
         """False if the topic's screen shows that the append needs no worker."""
+        if not self._rules_of(append.topic_id).rules:
+            return False
         if append.topic_id not in self._screens:
             # A node without policies starts without these modules.
             from millstream_server.policies.screen import screen_for

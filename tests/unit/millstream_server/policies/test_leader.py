@@ -11,6 +11,7 @@ from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.broker.state.partition import Role
+from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.policies.broker import append_queue
 from millstream_server.policies.rewriting.worker import run_task
 from millstream_server.runtime.rpc.callers import CHECKED_LINES
@@ -262,3 +263,15 @@ async def test_without_acknowledgements_the_other_records_of_the_batch_are_store
     assert [response async for response in node.stub.Produce([request])] == []
     assert await stored(node, topic_id) == [(0, b"first"), (2, b"last")]
     assert node.scrape("millstream_policy_rejected_records_total", policy="pii") == 1
+
+
+async def test_a_paused_sample_needs_no_worker_but_still_has_long_lines_checked(node, worker):
+    topic_id = await node.lead("traces")
+    sample = {"name": "few", "topics": ["traces"], "sample": {"kept_share": 1e-9}}
+    change_catalog(node, policies=[{"policy": sample}])
+    assert (await produce(node, topic_id, b"x" * 20_000)).dropped_records == 0
+    assert worker.task_count == 0
+    policies = node.app.policies
+    assert topic_id in policies.topic_ids
+    line = WholeLine(None, b"x" * 20_000, [("split_line", b"0123456789abcdef")])
+    assert (await policies.apply_to_line(topic_id, line)).value == line.value
