@@ -2554,9 +2554,9 @@ class PolicyRecord(_message.Message):
     updated_ms: _builtins.int
     """As in `millstream.v1.StoredPolicy`."""
     uses_own_values: _builtins.bool
-    """From metadata version 16 on. Without it, the policy removes at most, and masks at least, the lines that version 0.5.0 would have."""
+    """Unset in a policy of 0.5.0."""
     reads_schemas: _builtins.bool
-    """From metadata version 17 on. Without it, decoding a record with a schema never removes or rejects it, nor spares it from a mask."""
+    """Unset in a policy of 0.5.0 or 0.6.0."""
     @_builtins.property
     def policy(self) -> _policy_service_pb2.Policy:
         """The definition."""
