@@ -9,7 +9,8 @@ mask needs either result, and a drop both. A mask thus covers every record that 
 drop removes no other, and the setting cannot make a stored policy mask less or drop more.
 
 If a part's schema is not registered, a mask cannot find the fields that it names, so the part
-counts as a binary match. It is only passed and counted where a rejection might be wrong.
+counts as a binary match. It is only passed and counted where a rejection might be wrong, or if the
+mask predates schemas: without a registered schema, nothing asks for its confirmation.
 """
 
 from collections.abc import Mapping
@@ -81,12 +82,12 @@ def decide_rows(
     for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:
             is_selected = _masked_by(rule, records, events, is_kept, stage)
-            found = records.mask(rule.mask, is_selected)
+            found = records.mask(rule.mask, is_selected, reads_schemas=rule.reads_schemas)
             spared = set()
             for row, is_certain in unregistered.items() if rule.mask.names_fields else ():
                 if is_kept[row] and row not in found.binary_parts:
                     found.binary_parts[row] = UNREGISTERED_PART
-                    if not (is_certain and is_selected[row]):
+                    if not (is_certain and is_selected[row] and rule.reads_schemas):
                         spared.add(row)
             if _has_any(found.is_changed):
                 affected[rule.name] = found.is_changed
@@ -142,10 +143,11 @@ def _removed_by(
     records = records.decoded
     if _has_any(is_match):
         is_match = is_match & ~records.having_headers(ORIGIN_HEADERS)
-        if rule.where.strip():
+        if rule.where and rule.reads_schemas:
+            is_match &= ~records.with_unreadable_part()
+        elif rule.where.strip():
             # The first schema pauses a drop that predates schemas, but its task may be queued.
-            is_unread = records.with_unreadable_part if rule.reads_schemas else records.with_schema
-            is_match &= ~is_unread()
+            is_match &= ~records.with_schema()
     if not _has_any(is_match):
         return is_match
     is_removed = is_match.copy()

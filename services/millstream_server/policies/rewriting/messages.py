@@ -26,7 +26,7 @@ class PolicyRule(Struct, frozen=True):
     mask: MaskRule | None = None
     #: As in ``MaskAction``.
     passes_binary: bool = False
-    #: As in ``PolicyRecord``. They say which terms an unconfirmed mask ignores.
+    #: As in ``PolicyRecord``. They say which changes the policy predates.
     uses_own_values: bool = True
     reads_schemas: bool = True
 

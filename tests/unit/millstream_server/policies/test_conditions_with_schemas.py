@@ -83,6 +83,7 @@ async def test_a_value_that_does_not_decode_meets_the_conditions_of_masks_but_no
     value = events.orders(kind)(order(1)) + b"\x0a"
     assert await stored(events, PolicyRule("p", "NOT status=PAID", 0.0), [value]) == [value]
     assert await stored(events, PolicyRule("p", "", 0.0), [value]) == [None]
+    assert await stored(events, PolicyRule("p", " ", 0.0), [value]) == [value]
     emails = MaskRule("p", ("email",))
     assert await stored(events, PolicyRule("p", "status=PAID", 1.0, emails), [value]) == [None]
 

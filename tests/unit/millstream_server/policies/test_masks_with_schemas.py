@@ -15,6 +15,8 @@ from millstream.record.schema_ids import prefix
 from millstream.shared.varints import encode_varint
 from millstream_server.logs.masking.replacements import replacement_of
 from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.logs.parsers.definitions.rule import ParserRule
+from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.appends import rewrite_appends
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
 from millstream_server.policies.screen import PolicyScreen
@@ -462,10 +464,31 @@ def test_a_mask_tests_the_fields_of_a_record_and_not_its_framing(events):
     assert fate(events, MaskRule("p", regexes=(r"\x00Hsome",)), text) == (None, text, False)
 
 
-def test_a_log_line_whose_stray_zeros_read_as_a_registered_id_is_masked(events):
+def test_an_unconfirmed_mask_rejects_a_match_across_the_framing(events):
+    write = events.add("AVRO", record("A", field("a", "string"), field("b", "string")))
+    mask = MaskRule("p", ("email", "password"), regexes=(r"\x08(\d{4})",))
+    for other in ("x", EMAIL):
+        sent = write({"a": other, "b": "1234"})
+        assert fate(events, mask, sent, reads_schemas=False) == "rejected"
+    sent, expected = (write({"a": f"password={each}", "b": "x"}) for each in ("hunter2", MASKED))
+    assert fate(events, mask, sent, reads_schemas=False) == (None, expected, False)
+
+
+def test_an_unconfirmed_mask_rejects_a_field_that_only_a_parser_finds(events):
+    value, header = events.add("JSON", {}).with_guid("paid with 1234")
+    parser = ParserRule(name="p", expression=r"with (?P<pin>\d+)", groups=(("pin", "pin"),))
+    rule = PolicyRule("p", "", 1.0, PINS, reads_schemas=False)
+    rules = TopicRules("t", (rule,), ParserSet([parser]).encoded)
+    batch = batch_of((None, value, [("__value_schema_id", header)]))
+    for schemas in (Events().schemas(), events.schemas()):
+        assert rewrite_appends(rules, [[batch]], schemas)[0].rejected == (0,)
+
+
+@pytest.mark.parametrize("reads_schemas", [True, False])
+def test_a_log_line_whose_stray_zeros_read_as_a_registered_id_is_masked(events, reads_schemas):
     events.orders(schema_id=ord("2"))
     line = "\0" * 4 + f"2026-01-02 INFO sent to {EMAIL}"
-    rules = TopicRules("t", (PolicyRule("p", "", 1.0, EMAILS),))
+    rules = TopicRules("t", (PolicyRule("p", "", 1.0, EMAILS, reads_schemas=reads_schemas),))
     [result] = rewrite_appends(rules, [[batch_of((None, line.encode(), []))]], events.schemas())
     assert [each[3] for each in records_in(*result.batches)] == [
         line.replace(EMAIL, MASKED).encode()

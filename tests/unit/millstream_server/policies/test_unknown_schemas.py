@@ -106,6 +106,7 @@ def test_a_mask_of_fields_treats_an_unknown_schema_like_a_binary_match(kind, opt
 
 
 def test_an_unknown_schema_is_only_counted_where_a_rejection_may_be_wrong():
+    assert fate(rules_with(reads_schemas=False), None, AVRO) == "counted"
     assert fate(rules_with(where="status=PAID"), None, AVRO) == "counted"
     assert fate(rules_with(), None, NUMBER) == "counted"
 

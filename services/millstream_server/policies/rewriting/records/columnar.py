@@ -121,7 +121,7 @@ class ColumnarRecords:
         """Return the position of each selected row in a sample."""
         return sample_positions(self._selection(among))
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
         """Mask some rows, except for their binary parts."""
         self._masked, found = mask_columns(
             rule,

@@ -57,8 +57,9 @@ class TaskRecords(Protocol):
     def positions(self, among: Booleans) -> NDArray[np.float64]:
         """Return the position of each selected row in a sample."""
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
-        """Mask some rows, except for their binary parts."""
+    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
+        """Mask some rows, except for their binary parts. A mask without ``reads_schemas`` may have
+        been written for raw bytes, so a match in those of a decoded part is a binary match too."""
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""

@@ -107,7 +107,7 @@ class ListedRecords:
         lines = [SampledLine(self._line(row), self._times_ms[row], row) for row in _rows(among)]
         return line_positions(lines)
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
         """Mask some rows, except for their binary parts."""
         mask = record_mask(rule, self.parsers)
         found = MaskedRows(np.zeros(len(is_selected), bool), {})

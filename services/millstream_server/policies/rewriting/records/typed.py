@@ -14,7 +14,11 @@ from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import TaskRecords
 from millstream_server.policies.rewriting.records.listed import ListedRecords
-from millstream_server.policies.rewriting.records.typed_parts import TypedPart, masked_part
+from millstream_server.policies.rewriting.records.typed_parts import (
+    TypedPart,
+    keeps_raw_match,
+    masked_part,
+)
 from millstream_server.sealing.rows.decoding import DecodedBatch
 
 
@@ -63,14 +67,14 @@ class TypedRecords(_RecordsWithParts):
             is_log_topic=self._is_log_topic,
         )
 
-    def mask(self, rule: MaskRule, is_selected: Booleans) -> MaskedRows:
+    def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
         """Mask the unconstrained strings of the parts that decode, and all other text. A part that
         does not decode is also searched like any binary one."""
         mask = record_mask(rule, self.parsers)
         before = {row: self._masked[row] for row in self._parts if is_selected[row]}
         for row, record in before.items():
             self._masked[row] = _replaced(record, dict.fromkeys(_lines_of(self._parts[row])))
-        found = super().mask(rule, is_selected)
+        found = super().mask(rule, is_selected, reads_schemas=reads_schemas)
         for row, record in before.items():
             masked = {}
             for part in self._parts[row]:
@@ -78,6 +82,8 @@ class TypedRecords(_RecordsWithParts):
                 data, has_secret = masked_part(mask, part, record, may_grow=self._may_grow)
                 if part.line is not None:
                     masked[part.name] = data
+                    if not (has_secret or reads_schemas):
+                        has_secret = keeps_raw_match(mask, part, record, data)
                 found.is_changed[row] |= data != sent
                 if has_secret:
                     found.binary_parts.setdefault(row, part.name)

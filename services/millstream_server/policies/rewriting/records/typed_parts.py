@@ -133,6 +133,16 @@ def _matches_bytes(mask: RecordMask, part: TypedPart, record: RawRecord) -> bool
     return masked != data or mask.has_hidden_secret(data)
 
 
+def keeps_raw_match(mask: RecordMask, part: TypedPart, record: RawRecord, masked: bytes) -> bool:
+    """True if a mask matches a part without its schema, and ``masked`` still has that match."""
+    sent: bytes = getattr(record, part.name)
+    if masked != sent:
+        remaining = set(mask.secrets_in(None, masked, ()))
+        if not remaining or remaining.isdisjoint(mask.secrets_in(None, sent, ())):
+            return False
+    return _matches_bytes(mask, part, record)
+
+
 def _masked_rest(
     mask: RecordMask, part: TypedPart, framed: Framed, *, is_secret: bool, may_grow: bool
 ) -> tuple[bytes, bool]:
