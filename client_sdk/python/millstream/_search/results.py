@@ -6,6 +6,7 @@ from decimal import Decimal
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from millstream._errors import InvalidRequestError
 from millstream._errors.status import code_of
 from millstream._fetch.records import Headers
 from millstream._search.core_fields import (
@@ -83,8 +84,14 @@ class SearchHit(_HitTuple):
     def core_fields(self) -> CoreFields:
         """Return the level, message, service and other core fields, whichever sender wrote them.
 
-        The broker finds them. In a search with ``interpret=False``, the whole text is the message.
+        The broker finds them, so this raises InvalidRequestError after ``interpret=False``. If the
+        record is too large to be sent together with its fields, the whole text is the message.
         """
+        if self._line is None and not self.is_event:
+            raise InvalidRequestError(
+                "this hit has no core fields, because they come from the broker: search without "
+                "interpret=False, or read the line with text or json()"
+            )
         line = pb.LogLine.FromString(self._line or b"")
         if self.is_event:
             return event_fields(self.text, line.other_json, self.timestamp_ms)
@@ -211,8 +218,8 @@ class SearchCounts(list[SearchCount]):
     removing_policies: Mapping[str, str] = MappingProxyType({})
 
 
-def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
-    """Convert a hit from its Protobuf message."""
+def hit_from_proto(hit: pb.SearchHit, *, is_interpreted: bool) -> SearchHit:
+    """Convert a hit from its Protobuf message. ``is_interpreted`` comes from the request."""
     record = hit.record
     converted = SearchHit(
         hit.topic,
@@ -233,7 +240,7 @@ def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
         converted.is_event = True
     if hit.fields:
         converted._parsed_fields = tuple(sorted(hit.fields.items()))
-    if hit.HasField("line"):
+    if is_interpreted:  # The line is empty if the broker has omitted it from a huge hit.
         converted._line = hit.line.SerializeToString()
     return converted
 

@@ -88,7 +88,8 @@ class SearchState:
             if self._logs_warnings and warning not in self._progress.warnings:
                 _log.warning("%s", warning)
         self._progress = progress
-        return SearchPage([hit_from_proto(hit) for hit in response.hits], progress)
+        hits = [hit_from_proto(hit, is_interpreted=request.interpret) for hit in response.hits]
+        return SearchPage(hits, progress)
 
     def _joined(self, progress: SearchProgress) -> SearchProgress:
         """Add the bytes and failures of earlier calls, which a cursor does not hold."""

@@ -134,8 +134,8 @@ def search(
         follow: After the stored records, wait for new hits. With ``limit=0``, return only those.
         cursor: Continue after the ``cursor`` of an earlier search.
         highlight: Set ``SearchHit.matches``.
-        interpret: Have the brokers send each hit's core fields. If you use neither ``core_fields``
-            nor Arrow batches, False speeds up a search with many hits.
+        interpret: Have the brokers send each hit's core fields. False speeds up a search with many
+            hits, but ``core_fields`` and Arrow batches then raise InvalidRequestError.
         fields: The names for ``SearchHit.parsed_fields``, as in a query, or ``"*"`` for all.
         allow_partial: Do not raise IncompleteSearchError. Check ``progress.failures`` instead.
         settings: The settings that every client has, such as ``bootstrap_servers``.

@@ -9,6 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from millstream import CoreFields, SearchHit
+from millstream._search.results import hit_from_proto
+from millstream.v1 import search_service_pb2 as pb
 from millstream_server.cli.commands.logs.context import interpreted
 
 RECORD_TIME = datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
@@ -95,10 +97,9 @@ def test_plain_text_has_logfmt_fields(hit):
     assert (fields.level, fields.service) == ("ERROR", "a b")
 
 
-def test_a_hit_that_the_broker_did_not_interpret_is_plain_text():
-    fields = SearchHit(
-        "logs", 0, 0, 1_700_000_000_000, None, b'{"level":"err"}', (), 0
-    ).core_fields()
+def test_a_hit_that_is_too_large_for_its_fields_is_plain_text():
+    sent = pb.SearchHit(record={"timestamp_ms": 1_700_000_000_000, "value": b'{"level":"err"}'})
+    fields = hit_from_proto(sent, is_interpreted=True).core_fields()
     assert (fields.time, fields.level, fields.message) == (RECORD_TIME, None, '{"level":"err"}')
 
 

@@ -13,6 +13,7 @@ import pytest
 from millstream import (
     Admin,
     ClientClosedError,
+    InvalidRequestError,
     NewTopic,
     Producer,
     QuerySyntaxError,
@@ -72,7 +73,9 @@ def test_the_core_fields_of_a_hit_come_from_the_broker(at):
         admin.create_topics([NewTopic("numbered", 1, 1)])
         producer.send("numbered", b'{"severity_number": 17}')
     (interpreted,), (bare,) = search("numbered", **at), search("numbered", interpret=False, **at)
-    assert (interpreted.core_fields().level, bare.core_fields().level) == ("ERROR", None)
+    assert interpreted.core_fields().level == "ERROR"
+    with pytest.raises(InvalidRequestError, match="without interpret=False"):
+        bare.core_fields()
 
 
 def test_hits_are_sorted_by_time_and_have_the_fields_of_a_record(at):

@@ -13,7 +13,7 @@ import java.util.Set;
 
 /** Makes exceptions of the forms in which failures arrive. */
 final class Errors {
-  // For servers that are too old to give advice, and advice that is too new for this client.
+  // For errors without advice, and advice that is too new for this client.
   private static final Set<String> RETRIABLE =
       Set.of(
           "COORDINATOR_LOADING",
