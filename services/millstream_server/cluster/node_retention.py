@@ -6,6 +6,7 @@ import structlog
 
 from millstream_metadata.default_retention import (
     LOG_RETENTION_MS,
+    NO_LIMIT,
     DefaultRetention,
     RetentionReport,
     as_topic_configs,
@@ -28,31 +29,39 @@ class NodeRetention:
         self._has_image = False
         self._warned: dict[str, int] = {}
         self.report = RetentionReport(settings)
+        #: True once the broker has searched all its logs for overdue records.
+        self.is_inspected = False
         #: The values that apply, by node setting.
         self.applied: Mapping[str, int] = settings
         #: The same values as defaults of topics. They override the node's configuration.
         self.topic_configs = as_topic_configs(settings)
+
+    @property
+    def needs_inspection(self) -> bool:
+        """True while only the stored records can show that log.retention.ms was lowered."""
+        is_known = LOG_RETENTION_MS in self._stored.remembered or self.report.has_overdue_records
+        return not is_known and self.report.settings.get(LOG_RETENTION_MS, NO_LIMIT) != NO_LIMIT
+
+    def note_inspection(self, *, has_overdue_records: bool) -> None:
+        """Record the result of a search for overdue records."""
+        self.is_inspected = True
+        if has_overdue_records:
+            self.report = RetentionReport(self.report.settings, has_overdue_records=True)
+            self._update()
 
     def image_changed(self, delta: Delta) -> None:
         """Follow the image. This must run before the subscribers that use the applied values."""
         self._has_image = True
         if delta.image.retention is not self._stored:
             self._stored = delta.image.retention
-            self.report = RetentionReport(self.report.settings, self._has_overdue_records())
             self._update()
 
     def due_report(self) -> pb.RetentionReport | None:
-        """Return the report for the next heartbeat, if the image lacks it."""
-        if self.report.settings and self._has_image and not self._is_reported():
+        """Return the report for the next heartbeat, if it is complete and the image lacks it."""
+        is_complete = self.is_inspected or not self.needs_inspection
+        if self.report.settings and self._has_image and is_complete and not self._is_reported():
             return report_record(self._node_id, self.report)
         return None
-
-    def _has_overdue_records(self) -> bool:
-        """True if this node's stored report suspends log.retention.ms until an operator confirms
-        it. Releases 0.4.0 to 0.7.0 stored that if the logs were older than the setting allows."""
-        stored = self._stored.reports.get(self._node_id)
-        is_confirmed = LOG_RETENTION_MS in self._stored.remembered
-        return stored is not None and stored.has_overdue_records and not is_confirmed
 
     def _is_reported(self) -> bool:
         return self._stored.reports.get(self._node_id) == self.report

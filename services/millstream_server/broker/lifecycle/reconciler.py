@@ -94,7 +94,7 @@ class Reconciler:
 
     def image_changed(self, delta: Delta) -> None:
         """Queue the partitions that a delta affects. The cluster calls this for every new image."""
-        self._follow_default_retention()
+        self.follow_default_retention()
         touched = set(delta.changed_partitions)
         if self._node_id in delta.changed_node_ids:
             for topic, state in delta.image.partitions_of_node(self._node_id):
@@ -120,7 +120,7 @@ class Reconciler:
         pending = self.image.backups.pending_erasures()
         return {topic_id for erasure in pending for topic_id in erasure.topic_ids}
 
-    def _follow_default_retention(self) -> None:
+    def follow_default_retention(self) -> None:
         """Reconfigure the logs if the default retention has changed. Open logs change immediately,
         so that the next retention check cannot use a lower value."""
         retention = self._context.cluster.retention.topic_configs

@@ -8,6 +8,7 @@ import structlog
 from millstream_metadata.clock.timeline import Timeline
 from millstream_server.broker.disk_space.eviction import Eviction
 from millstream_server.broker.lifecycle.reconciler import Reconciler
+from millstream_server.broker.maintenance.overdue_records import has_overdue_records
 from millstream_server.broker.monitoring.metrics import BrokerMetrics
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -42,6 +43,9 @@ class Upkeep:
         self._thread = thread
         self._eviction = Eviction(replicas)
         self._retained_ms = replicas.context.clock.monotonic_ms()
+        self._started_ms = replicas.context.clock.wall_ms()
+        if not self._context.directory.logs:
+            self._context.cluster.retention.note_inspection(has_overdue_records=False)
 
     async def run(self) -> None:
         """Run the periodic tasks until the task is cancelled."""
@@ -72,12 +76,32 @@ class Upkeep:
         if due:
             self._retained_ms = now_ms
             keys = list(self._replicas.by_key)
+        if context.cluster.retention.needs_inspection:
+            keys = await self._inspected(keys)
         for key in keys:
             replica = self._replicas.by_key.get(key)
             if replica is not None:
                 self._retain(replica, expires_producers=due)
         if context.archiving.is_configured:
             await self._eviction.turn(is_freeing=is_freeing)
+
+    async def _inspected(self, keys: list[tuple[bytes, int]]) -> list[tuple[bytes, int]]:
+        """Search for overdue records before retention deletes any, and return the logs to which
+        retention may be applied. The first search covers all logs. Later searches find the records
+        that a replaced broker has replicated since."""
+        cluster = self._context.cluster
+        directory = self._context.directory
+        if cluster.retention.is_inspected:
+            logs = [log for key in keys if (log := directory.logs.get(key)) is not None]
+        elif cluster.in_session():  # The image is current.
+            logs = list(directory.all_logs())
+        else:
+            return []
+        filled = {log.key: log for log in logs if log.size_bytes}
+        found = await has_overdue_records(self._replicas, filled.values(), self._started_ms)
+        cluster.retention.note_inspection(has_overdue_records=found)
+        self._reconciler.follow_default_retention()
+        return [key for key in keys if key in filled]
 
     async def free_disk(self) -> None:
         """Remove deleted files until the task is cancelled. After each step, pause for as long as

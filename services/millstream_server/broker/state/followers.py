@@ -43,7 +43,7 @@ class FollowerProgress:
         self.begun_at = NO_EPOCH
         self.end_offset = NO_END
         self.synced_end_offset = NO_END
-        # The follower's log start offset, or None if it does not report one.
+        # The follower's log start offset, or None before its first report.
         self.start_offset: int | None = None
         # When the follower was last known to be caught up. Initially, when the leader first
         # checked.

@@ -24,7 +24,10 @@ class ArchiveRetention:
         """Return True at each retention interval, and after a change of the settings."""
         broker = self._context.broker
         pointer = self._manifest.pointer
+        defaults = broker.cluster.retention
         if pointer is None or not pointer.segment_count:
+            return False
+        if defaults.needs_inspection and not defaults.is_inspected:
             return False
         is_time = now_ms - self._applied_ms >= broker.config.retention_interval_ms
         return is_time or self._applied != self._replica.log.config
