@@ -341,7 +341,8 @@ type StoredPolicy struct {
 	// The compacted topics that the policy names, and therefore skips.
 	SkippedTopics []string `protobuf:"bytes,6,rep,name=skipped_topics,json=skippedTopics,proto3" json:"skipped_topics,omitempty"`
 	// True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
-	// reasons. Until the policy is confirmed or gets another condition, it removes and rejects no more, and masks no less, than before.
+	// reasons. Until it is confirmed or gets another condition, a drop or a sample keeps every line, and a mask ignores the
+	// changed part of its condition.
 	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// Increases with every change, also if the policy is deleted and recreated.
 	Revision uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`

@@ -186,7 +186,8 @@ class StoredPolicy(_message.Message):
     """True if the caller may change and delete the policy."""
     unconfirmed: _builtins.bool
     """True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
-    reasons. Until the policy is confirmed or gets another condition, it removes and rejects no more, and masks no less, than before.
+    reasons. Until it is confirmed or gets another condition, a drop or a sample keeps every line, and a mask ignores the
+    changed part of its condition.
     """
     revision: _builtins.int
     """Increases with every change, also if the policy is deleted and recreated."""

@@ -223,7 +223,8 @@ export type StoredPolicy = Message<"millstream.v1.StoredPolicy"> & {
 
   /**
    * True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
-   * reasons. Until the policy is confirmed or gets another condition, it removes and rejects no more, and masks no less, than before.
+   * reasons. Until it is confirmed or gets another condition, a drop or a sample keeps every line, and a mask ignores the
+   * changed part of its condition.
    *
    * @generated from field: bool unconfirmed = 7;
    */
