@@ -2,7 +2,7 @@
 
 Conditions use the filter of searches, with ``PolicyRule.mentions``. All conditions test the records
 as they were sent, and decoded if they have a schema. If a part with a registered schema does not
-decode, no condition can be trusted: masks apply, and drops do not.
+decode, or JSON is nested too deeply, no condition can be trusted: masks apply, and drops do not.
 
 With ``search.mode=events``, a condition tests each record both as a log line and as an event. A
 mask needs either result, and a drop both. A mask thus covers every record that a search shows, a

@@ -102,3 +102,12 @@ def test_samples_and_the_display_know_the_same_names_of_ids():
         kept_ids.add(frozenset(line.trace_id or line.request_id for line in shown))
     [ids] = kept_ids
     assert 3 < len(ids) < 17
+
+
+@pytest.mark.parametrize("where", ["service=shop", "NOT service=shop"])
+@pytest.mark.parametrize("short_lines", [0, 60])
+def test_a_line_that_is_nested_too_deeply_is_masked_and_kept(where, short_lines):
+    deep = '{"service":"shop","a":' + "[" * 200_000 + "]" * 200_000 + "}"
+    texts = [*["{}"] * short_lines, deep]
+    assert deep in unaffected(PolicyRule("p", where, 0.0), texts)
+    assert deep not in unaffected(PolicyRule("p", where, 1.0, MASK), texts)

@@ -24,7 +24,11 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows, RecordColumns, mask_columns
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
-from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
+from millstream_server.policies.rewriting.records.interface import (
+    DEEP_VALUE_BYTES_MIN,
+    GrownTooLargeError,
+    TaskRecords,
+)
 from millstream_server.policies.rewriting.sampling import sample_positions
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch
@@ -89,8 +93,13 @@ class ColumnarRecords:
         return np.zeros(len(self), bool)
 
     def with_unreadable_part(self) -> Booleans:
-        """No row has a registered schema."""
-        return np.zeros(len(self), bool)
+        """Return the rows whose JSON is nested too deeply to be parsed."""
+        is_deep = self.value_sizes() >= DEEP_VALUE_BYTES_MIN
+        if is_deep.any():
+            selected = self._selection(is_deep.copy())
+            for index, row in enumerate(selected.rows.tolist()):
+                is_deep[row] = selected.line(index).is_too_deep
+        return is_deep
 
     def value_sizes(self) -> Integers:
         """Return the size of each value."""

@@ -16,6 +16,9 @@ from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.terms.term import Term
 
+#: A shorter value cannot be nested too deeply: the parser follows 6,000 levels per MiB of stack.
+DEEP_VALUE_BYTES_MIN = 20_000
+
 
 class GrownTooLargeError(Exception):
     """The replacements do not fit into a batch."""
@@ -40,7 +43,8 @@ class TaskRecords(Protocol):
         """Return the rows whose key or value has a registered schema."""
 
     def with_unreadable_part(self) -> Booleans:
-        """Return the rows whose key or value has a registered schema, but does not decode."""
+        """Return the rows whose key or value has a registered schema but does not decode, and
+        those whose JSON is nested too deeply to be parsed."""
 
     def value_sizes(self) -> Integers:
         """Return the size of each value."""

@@ -21,7 +21,11 @@ from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.records import RawRecord, record_mask, with_binary_parts
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
-from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
+from millstream_server.policies.rewriting.records.interface import (
+    DEEP_VALUE_BYTES_MIN,
+    GrownTooLargeError,
+    TaskRecords,
+)
 from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.search.scan.prefilter.literals import Prefilter
@@ -72,8 +76,11 @@ class ListedRecords:
         return np.zeros(len(self), bool)
 
     def with_unreadable_part(self) -> Booleans:
-        """No row has a registered schema."""
-        return np.zeros(len(self), bool)
+        """Return the rows whose JSON is nested too deeply to be parsed."""
+        is_deep = self.value_sizes() >= DEEP_VALUE_BYTES_MIN
+        for row in _rows(is_deep):
+            is_deep[row] = self._line(row).is_too_deep
+        return is_deep
 
     def value_sizes(self) -> Integers:
         """Return the size of each value."""
