@@ -16,6 +16,7 @@ A rule on consumers or health has no lines to replay. ``observe`` judges each re
 import sys
 from collections.abc import (
     Callable,
+    Collection,
     Container,
     Generator,
     Iterable,
@@ -323,8 +324,9 @@ class RuleMachine:
         self._note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
         self.announcer.remind(now_ms, None)
 
-    def note_late_lines(self, keys: Iterable[Key], arrival_ms: int) -> None:
+    def note_late_lines(self, keys: Collection[Key], arrival_ms: int) -> None:
         """Take note of the groups that have lines in a backlog."""
+        self.has_changed |= self._merged_groups.convert_late(keys)
         self._condition.note_late_lines(keys, arrival_ms)
 
     def note_late_periods(self, pending: Mapping[Key, Alert]) -> None:

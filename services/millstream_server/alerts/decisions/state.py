@@ -140,8 +140,9 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     parsers_checksum: int = 0
     #: The fields that the rule has warned about, and that no line has had since.
     missing_fields: tuple[str, ...] = ()
-    #: None while a group may have a key of version 0.5.0 or 0.6.0, which ``former_keys`` converts.
-    #: Otherwise zero. Version 0.7.0 stores a time, and merges groups for as long as these are None.
+    #: None or negative while a group may have a key of version 0.5.0 or 0.6.0, which
+    #: ``former_keys`` converts. Otherwise zero. Version 0.7.0 stores a time, and merges groups for
+    #: as long as these are None.
     separated_ms: int | None = None
     exact_since_ms: int | None = None
 

@@ -7,7 +7,7 @@ from millstream_server.alerts.storage import records
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.standing.windows.model import WindowGap
-from millstream_server.search.terms.values import abbreviated, digest, exact
+from millstream_server.search.terms.values import EMPTY_TEXT, abbreviated, digest, exact
 from tests.fakes.alert_world import World
 
 FORMER = "KeyError @ post (views.py)"
@@ -90,6 +90,8 @@ GROUPS = {
     "value of an event": ("Ann", digest("ann"), "Ann", digest(exact("Ann"))),
     "value of a log line": ("Ann", digest("ann"), "ANN", digest("ann")),
     "long value": (abbreviated(LONG), digest(LONG), abbreviated(exact(LONG)), digest(exact(LONG))),
+    "empty text of an event": ("", digest(""), "", digest(EMPTY_TEXT)),
+    "null of an event": ("null", digest("null"), "", digest("")),
 }
 each_group = pytest.mark.parametrize("group", GROUPS.values(), ids=GROUPS)
 
@@ -106,13 +108,18 @@ def stored_rule(world):
     return msgpack.decode(value[1:])
 
 
-def load_as_released(world, label, part):
-    """Store the state without the members of later versions, and count the lines again."""
+def store_as_released(world):
+    """Store the state without the members of later versions, and load it."""
     state = world.machine.state
     state.separated_ms = state.exact_since_ms = None
     world.stored.append((b"rule/1", records.encode(state)))
-    world.lines = [(*line[:2], (part, digest("web")), (label, "Web")) for line in world.lines]
     world.fail_over()
+
+
+def load_as_released(world, label, part):
+    """Also count the lines again, under their current key."""
+    store_as_released(world)
+    world.lines = [(*line[:2], (part, digest("web")), (label, "Web")) for line in world.lines]
 
 
 def statuses(sent):
@@ -146,7 +153,7 @@ def test_a_silent_group_keeps_firing_until_it_logs_again(group):
     assert world.run(300) == []
     world.fail_over(compacts=True)
     assert world.run(400) == []
-    assert "exact_since_ms" not in stored_rule(world)
+    assert stored_rule(world)["exact_since_ms"] < 0
     log_each(world, range(401, 700, 10), *group[2:])
     assert world.run(700) == [("resolved", name, 405)]
     assert list(world.machine.state.expected) == [(group[3], digest("web"))]
@@ -161,6 +168,61 @@ def test_an_expected_group_does_not_seem_silent_after_the_upgrade(group):
     load_as_released(world, *group[2:])
     assert world.run(1100) == []
     assert statuses(world.run(1400)) == ["firing"]
+
+
+@pytest.mark.parametrize("name", ["version of 0.5.0", "text of a number", "value of an event"])
+def test_the_lines_of_a_resolved_merged_group_do_not_fire_under_their_new_key(name):
+    world = World(group_by=("user", "service"))
+    log_each(world, [1], *GROUPS[name][:2])
+    assert statuses(world.run(35)) == ["firing", "resolved"]
+    load_as_released(world, *GROUPS[name][2:])
+    world.log(1, "other", "Web", late_s=37)
+    assert [subject for status, subject, _ in world.run(100) if status == "firing"] == ["other/Web"]
+
+
+def test_a_forgotten_merged_group_is_not_expected_again_for_its_old_lines():
+    world = World("silence", group_by=("user", "service"))
+    log_each(world, [1], "Ann", digest("ann"))
+    world.run(10)
+    assert world.machine.forget_groups({"user": "Ann"}, world.now_ms) == 1
+    load_as_released(world, "Ann", digest(exact("Ann")))
+    assert world.run(300) == []
+
+
+@pytest.mark.parametrize(
+    ("silent", "other"),
+    [(abbreviated(f"{LONG}1{LONG}"), abbreviated(f"{LONG}2{LONG}")), ("null", "")],
+    ids=["long values with the same ends", "null and a missing field"],
+)
+def test_a_silent_group_does_not_take_the_key_of_a_similar_group(silent, other):
+    world = World("silence", group_by=("user", "service"))
+    log_each(world, [1], silent, digest(silent))
+    log_each(world, range(1, 400, 10), other, digest(other))
+    assert statuses(world.run(200)) == ["firing"]
+    store_as_released(world)
+    assert world.run(400) == []
+    assert len(world.machine.state.expected) == 2
+
+
+def test_a_merged_group_whose_lines_arrive_only_in_backlogs_is_not_silent():
+    world = World("silence", group_by=("user", "service"))
+    log_each(world, [1], "Ann", digest("ann"))
+    assert statuses(world.run(200)) == ["firing"]
+    load_as_released(world, "Ann", digest(exact("Ann")))
+    world.run(210)
+    world.machine.note_late_lines({(digest(exact("Ann")), digest("web"))}, world.now_ms)
+    assert statuses(world.run(220)) == ["resolved"]
+
+
+def test_a_partly_converted_rule_stores_the_members_without_which_0_7_0_would_merge_its_groups():
+    world = World("silence", group_by=("user", "service"))
+    log_each(world, [1], "Bob", digest("bob"))
+    log_each(world, range(1, 300, 10), "Ann", digest("ann"))
+    world.run(200)
+    world.lines = [line for line in world.lines if line[3][0] == "Ann"]
+    load_as_released(world, "Ann", digest(exact("Ann")))
+    assert world.run(300) == []
+    assert stored_rule(world).keys() >= {"separated_ms", "exact_since_ms"}
 
 
 def test_a_silent_group_is_not_resolved_by_the_lines_of_another_spelling():
