@@ -20,7 +20,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class ClockRecord(_message.Message):
-    """The stored state of the cluster's clock. As a command, it replaces the previous revision. Requires metadata version 16."""
+    """The stored state of the cluster's clock. As a command, it replaces the previous revision."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ContinuousBackupServiceStub:
-    """Served by every broker, to other nodes of the cluster only. Requires metadata version 9.
+    """Served by every broker, to other nodes of the cluster only.
     """
 
     def __init__(self, channel):
@@ -48,7 +48,7 @@ class ContinuousBackupServiceStub:
 
 
 class ContinuousBackupServiceServicer:
-    """Served by every broker, to other nodes of the cluster only. Requires metadata version 9.
+    """Served by every broker, to other nodes of the cluster only.
     """
 
     def CopyPartitions(self, request, context):
@@ -87,7 +87,7 @@ def add_ContinuousBackupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ContinuousBackupService:
-    """Served by every broker, to other nodes of the cluster only. Requires metadata version 9.
+    """Served by every broker, to other nodes of the cluster only.
     """
 
     @staticmethod

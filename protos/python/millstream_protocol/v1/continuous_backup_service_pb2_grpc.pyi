@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ContinuousBackupServiceStub:
-    """Served by every broker, to other nodes of the cluster only. Requires metadata version 9."""
+    """Served by every broker, to other nodes of the cluster only."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -40,7 +40,7 @@ class ContinuousBackupServiceStub:
 
 @_typing.type_check_only
 class ContinuousBackupServiceAsyncStub(ContinuousBackupServiceStub):
-    """Served by every broker, to other nodes of the cluster only. Requires metadata version 9."""
+    """Served by every broker, to other nodes of the cluster only."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     CopyPartitions: _aio.UnaryUnaryMultiCallable[_continuous_backup_service_pb2.CopyPartitionsRequest, _continuous_backup_service_pb2.CopyPartitionsResponse]  # type: ignore[assignment]
@@ -49,7 +49,7 @@ class ContinuousBackupServiceAsyncStub(ContinuousBackupServiceStub):
     """Has the broker that drives the rounds begin one, and returns when its point is published."""
 
 class ContinuousBackupServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Served by every broker, to other nodes of the cluster only. Requires metadata version 9."""
+    """Served by every broker, to other nodes of the cluster only."""
 
     @_abc_1.abstractmethod
     def CopyPartitions(

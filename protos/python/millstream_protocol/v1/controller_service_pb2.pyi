@@ -155,11 +155,11 @@ class Registration(_message.Message):
 
     @_builtins.property
     def listeners(self) -> _containers.RepeatedCompositeFieldContainer[_metadata_command_pb2.ListenerRecord]:
-        """All listeners except the first. The controller stores them as soon as the cluster has metadata version 4."""
+        """All listeners except the first."""
 
     @_builtins.property
     def log_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names and patterns of the node's log topics. The controller stores them as soon as the cluster has metadata version 10."""
+        """The names and patterns of the node's log topics."""
 
     def __init__(
         self,
@@ -271,11 +271,11 @@ class NodeHeartbeat(_message.Message):
     """
     @_builtins.property
     def retention(self) -> _metadata_command_pb2.RetentionReport:
-        """The node's default retention. Set only while the cluster has metadata version 6 and the node's image lacks this report."""
+        """The node's default retention. Set only while the node's image lacks this report."""
 
     @_builtins.property
     def clock(self) -> _clock_pb2.ClockReport:
-        """The node's clocks. Unset: the node is older than 0.6.0."""
+        """The node's clocks."""
 
     def __init__(
         self,
@@ -1002,7 +1002,7 @@ Global___CreateAssignedPartitions: _TypeAlias = CreateAssignedPartitions  # noqa
 
 @_typing.final
 class TopicBatch(_message.Message):
-    """Creates, grows or deletes several topics in one change of the metadata. Needs metadata version 17."""
+    """Creates, grows or deletes several topics in one change of the metadata."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1703,7 +1703,7 @@ Global___AlterSecurity: _TypeAlias = AlterSecurity  # noqa: Y015
 
 @_typing.final
 class OpenOwnedSession(_message.Message):
-    """Opens a request session that only one principal may use. It needs metadata version 3."""
+    """Opens a request session that only one principal may use."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -1169,7 +1169,7 @@ class ScannedFields(_message.Message):
     """The number of hits that have a name which cannot be listed."""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScannedField]:
-        """The fields. Their figures are exact. From metadata version 16, a name may repeat, with the values of other hits."""
+        """The fields. Their figures are exact. A name may repeat, with the values of other hits."""
 
     def __init__(
         self,
@@ -1287,7 +1287,7 @@ class SignatureCounting(_message.Message):
     for_problems: _builtins.bool
     """Return only errors, with `SignatureCount.errors` and the trace IDs of the examples."""
     accepts_folders: _builtins.bool
-    """Whether an exception may have folders and details, as in `HTTPError [4xx] @ post (orders/views.py)`."""
+    """Whether an exception may have folders and details, as in `HTTPError [4xx] @ post (orders/views.py)`. Loki's patterns have none."""
     @_builtins.property
     def offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """If there are any, only the lines at these offsets count."""
