@@ -8,9 +8,7 @@ from millstream.shared.query_quotes import query_hint
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.broker_erasure_service_pb2 import (
-    FindMatchesResponse,
-)
+from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
 from millstream_server.cluster.erasures.wire import record_count
 from millstream_server.erasure.planning.samples import SAMPLES_MAX
 from millstream_server.erasure.planning.selection import TargetTopic

@@ -5,20 +5,21 @@ import pytest
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
-from millstream_protocol.v1.broker_erasure_service_pb2 import (
-    FindMatchesResponse,
-)
+from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
 from millstream_server.cluster.erasures.wire import decode_erasure, encode_records
 from millstream_server.erasure.planning import scanned_offsets as offsets
 from millstream_server.erasure.planning.plans import (
     add_matches,
     backup_warnings,
     check_request,
+    unscanned_topics,
+    without_dropped,
 )
+from millstream_server.erasure.planning.selection import TargetTopic
 from millstream_server.erasure.planning.split_lines import PieceLocation, SplitLines
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.storage.model.erased_offsets import ErasedOffsets, ErasedRun, set_aside_id
-from tests.fakes.erasure_images import IMAGE, with_erasures
+from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
 
 
 @pytest.mark.parametrize(
@@ -66,6 +67,24 @@ def test_a_plan_adds_up_the_further_records_of_its_partitions():
     for _ in range(2):
         add_matches(summary, "logs", current)
     assert summary.further_record_count == 4
+
+
+def test_unscanned_records_matter_with_a_separate_backup_or_for_a_named_deleted_topic():
+    targets = [TargetTopic("logs", LOGS, [0]), TargetTopic("gone", b"id", [0], is_deleted=True)]
+    records = pb.ErasedRecords(unscanned=[{"topic_id": each.topic_id} for each in targets])
+    assert unscanned_topics(records, targets, ["*"], IMAGE) == []
+    assert unscanned_topics(records, targets, ["logs", "gone"], IMAGE) == ["gone"]
+    backed_up = with_erasures(destinations={"url": BackupDestination()})
+    assert unscanned_topics(records, targets, ["*"], backed_up) == ["gone", "logs"]
+
+
+def test_unscanned_records_that_earlier_erasures_have_dropped_need_no_warning():
+    def unscanned(start, end, partition=0):
+        return pb.UnscannedRange(partition=partition, start_offset=start, end_offset=end)
+
+    records = pb.ErasedRecords(unscanned=[unscanned(0, 9), unscanned(0, 10), unscanned(0, 1, 1)])
+    remaining = without_dropped(records, [unscanned(5, 9), unscanned(0, 5), unscanned(10, 12)])
+    assert list(remaining.unscanned) == [unscanned(0, 10), unscanned(0, 1, 1)]
 
 
 def test_a_plan_names_the_backups_that_may_have_records_which_the_cluster_lacks():

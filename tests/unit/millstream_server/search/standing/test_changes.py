@@ -177,3 +177,23 @@ async def test_signatures_have_folders_but_the_groups_of_a_rule_by_pattern_do_no
     assert texts == set(IN_VIEWS.values())
     [group] = grouped.window(end_ms).groups.values()
     assert (group.labels, group.count) == ((FORMER,), 3 * copies)
+
+
+@pytest.mark.parametrize("copies", [1, 200])
+@pytest.mark.parametrize(("accepts_exact_labels", "counts"), [(True, [1, 1]), (False, [2])])
+async def test_a_leader_merges_spellings_only_if_an_evaluator_of_0_7_0_asks_for_that(
+    leaders, accepts_exact_labels, counts, copies
+):
+    log = leaders.add_partition()
+    log.append(START_MS, *[{"version": "7"}, {"version": "7.0"}] * copies)
+    scan = log.scan
+
+    def scan_as_asked(request, is_late):
+        for asked in request.standing.queries:
+            asked.accepts_exact_labels &= accepts_exact_labels
+        return scan(request, is_late)
+
+    log.scan = scan_as_asked
+    window = leaders.put(fields=("version",)).window
+    groups = window(await leaders.tick()).groups.values()
+    assert [group.count / copies for group in groups] == counts
