@@ -11,6 +11,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 from msgspec.structs import asdict, force_setattr, replace
 
+from millstream.shared.varints import encode_varint
 from millstream_metadata.archive import ArchiveState
 from millstream_metadata.backup_state import BackupState
 from millstream_metadata.catalog import Catalog
@@ -52,11 +53,6 @@ _SNAPSHOT_SCHEMAS = bytes([(24 << 3 | 2) & 127 | 128, 24 >> 4])
 _TOPIC_PARTITION = bytes([5 << 3 | 2])
 # Tag of a number: field number << 3.
 _RECORD_NUMBER = bytes([1 << 3])
-# Nearly all lengths and partition numbers are below 2^14, so they take at most two bytes.
-_SHORT_VARINTS = [
-    bytes([value]) if value < 128 else bytes([value & 127 | 128, value >> 7])
-    for value in range(1 << 14)
-]
 
 
 class CorruptImageError(ValueError):
@@ -211,26 +207,15 @@ def _encode_shape(partition: PartitionState) -> bytes:
 def _numbered(number: int, encoded_shape: bytes) -> bytes:
     if number == 0:  # Protobuf leaves out zeros
         return encoded_shape
-    return _RECORD_NUMBER + _varint(number) + encoded_shape
+    return _RECORD_NUMBER + encode_varint(number) + encoded_shape
 
 
 def _partition_field(record: bytes) -> bytes:
-    return _TOPIC_PARTITION + _varint(len(record)) + record
-
-
-def _varint(value: int) -> bytes:
-    if value < 1 << 14:
-        return _SHORT_VARINTS[value]
-    varint = bytearray()
-    while value > 127:
-        varint.append(value & 127 | 128)
-        value >>= 7
-    varint.append(value)
-    return bytes(varint)
+    return _TOPIC_PARTITION + encode_varint(len(record)) + record
 
 
 def _append_field(pieces: list[bytes], tag: bytes, value: bytes) -> None:
-    pieces += (tag, _varint(len(value)), value)
+    pieces += (tag, encode_varint(len(value)), value)
 
 
 def _topic_of(record: pb.TopicRecord, shapes: dict[bytes, tuple[Any, ...]]) -> TopicState:
