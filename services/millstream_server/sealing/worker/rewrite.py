@@ -46,9 +46,7 @@ from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.erased_batches import erased_offsets
 from millstream_server.storage.batches.timestamp_types import has_append_time
 from millstream_server.storage.sealed.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
-from millstream_server.storage.sealed.manifest import (
-    UndecodableBatch,
-)
+from millstream_server.storage.sealed.manifest import UndecodableBatch
 from millstream_server.storage.sealed.outline import OutlineBuilder, needed_headers
 from millstream_server.storage.sealed.placeholders import is_placeholder, read_placeholder
 

@@ -51,10 +51,7 @@ from millstream_server.sealing.rows.lines import Lines, decoded_groups
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
 from millstream_server.sealing.worker.reuse import ReusableParts
-from millstream_server.storage.sealed.manifest import (
-    ParserRecord,
-    UndecodableBatch,
-)
+from millstream_server.storage.sealed.manifest import ParserRecord, UndecodableBatch
 
 
 class RowOutput:

@@ -10,10 +10,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from millstream_server.logs.ingestion.otlp.log_records import (
-    PlainRecord,
-    RecordScalars,
-)
+from millstream_server.logs.ingestion.otlp.log_records import PlainRecord, RecordScalars
 from millstream_server.logs.ingestion.otlp.values import Double
 
 # Deeper values may need to be pruned.
