@@ -152,7 +152,7 @@ async def test_a_topic_of_limited_size_is_held_to_it_while_it_is_written(
     # The next check of all logs is 30 seconds away. This log is checked sooner because it grows.
     node = await start_broker(config=with_config(upkeep_interval_ms=10))
     mib = 1 << 20
-    topic_id = await node.lead("logs", **{"retention.bytes": str(2 * mib)})
+    topic_id = await node.lead("logs", retention_bytes=str(2 * mib), seal_enable="false")
     for _ in range(20):
         assert not (await append(node, topic_id, b"x" * (mib - 1000))).error
 

@@ -15,7 +15,7 @@ VALUE = bytes(50_000)
 
 
 @pytest.fixture
-async def node(tmp_path: Path) -> AsyncIterator[BrokerNode]:
+async def node(manual_sealing: None, tmp_path: Path) -> AsyncIterator[BrokerNode]:
     """The leader of two partitions of "logs", whose segments hold a few records each."""
     node = BrokerNode(FakeMetadata(), tmp_path / "node-1")
     await node.start()

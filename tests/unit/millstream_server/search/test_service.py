@@ -41,7 +41,7 @@ KEPT = {"retention_ms": "-1", "segment_bytes": "65536"}
 
 
 @pytest.fixture
-async def node(start_broker):
+async def node(manual_sealing, start_broker):
     return await start_broker(config=SMALL)
 
 
@@ -92,6 +92,7 @@ def workers():
 
 
 @pytest.mark.full
+@pytest.mark.usefixtures("manual_sealing")
 async def test_any_broker_merges_all_partitions_by_time_and_pages_with_a_cursor(start_broker):
     first, second = [await start_broker(number, config=SMALL) for number in (1, 2)]
     random, stored = Random(1), []

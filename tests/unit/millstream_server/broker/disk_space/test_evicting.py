@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.archive import ArchivePointer, ArchiveState
 from millstream_metadata.topics.stored_configs import TIERED
+from millstream_server.broker.disk_space import eviction, limit
 from millstream_server.broker.disk_space.eviction import Eviction
 from millstream_server.broker.replication import follower_session
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import batch_of, produce_request, with_config
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("manual_sealing")]
 
 MB = 10**6
 AT_ONCE = {"local.retention.bytes": "0"}
@@ -35,6 +36,13 @@ class SmallDisk(SystemFiles):
     def disk_usage(self, path):
         logs = self.node.app.directory.all_logs() if self.node else ()
         return self.total_bytes, max(0, self.total_bytes - sum(log.size_bytes for log in logs))
+
+
+@pytest.fixture(autouse=True)
+def final_sizes(monkeypatch):
+    """No segment is ever sealed here, so each counts towards the size limits in full."""
+    for module in (eviction, limit):
+        monkeypatch.setattr(module, "lasting_bytes", lambda *_: None)
 
 
 @pytest.fixture

@@ -31,7 +31,7 @@ from tests.fakes.scripted_joins import ScriptedJoins, in_transaction, produce, w
 from tests.suites import cases
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("manual_sealing")]
 
 # The log has four segments of ten offsets. A transaction begins at 9 and is aborted at 29.
 ABORTED, MARKER, SEAM, END = (9, 19), 29, 30, 40
