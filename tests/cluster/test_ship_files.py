@@ -66,7 +66,7 @@ def user(shared_node, tmp_path, capsys):
 def test_a_file_keeps_its_order_in_a_topic_with_several_partitions(user):
     lines = [f"{number} a line {'of an ordinary length ' * 10}" for number in range(5000)]
     user.write("app.log", "\n".join(lines))
-    assert "would send 5000 records" in user.ship("app.log", "--dry-run")
+    assert "would send 5,000 records" in user.ship("app.log", "--dry-run")
     assert not (user.folder / "state").exists()
     assert "found no times" in user.ship("app.log")
     assert "already sent; --again" in user.ship("app.log")

@@ -218,6 +218,9 @@ class FakeClusterView:
         self.executed.append(request)
         if request.HasField("alter_partitions"):
             return await self._metadata.alter_partitions(request.alter_partitions)
+        if request.HasField("report_trims"):
+            accepted = {"partitions": [{}] * len(request.report_trims.trims)}
+            return pb.ExecuteResponse(altered_partitions=accepted)
         if not request.HasField("auto_create_topic"):
             return pb.ExecuteResponse(version=self.image.version)
         if not self.auto_create_leaders:

@@ -108,9 +108,8 @@ def test_a_wrong_time_names_its_flag():
         choose_target({**NONE_GIVEN, "by_duration": "soon"}, NOW)
 
 
-def test_a_file_of_offsets_may_be_in_windows_1252(tmp_path):
-    # 0x85 would be a line break in Latin-1, and 0x81 is not assigned in Windows-1252.
+def test_a_file_of_offsets_in_another_encoding_is_rejected(tmp_path):
     path = tmp_path / "offsets.csv"
     path.write_bytes(b"group,topic,partition,offset,note\r\nb\xfcro,t,0,7,a\x85b\x81\r\n")
-    target = choose_target({**NONE_GIVEN, "from_file": path}, NOW, "büro")
-    assert (target.offsets, target.notes) == ({("t", 0): 7}, [])
+    with pytest.raises(UsageError, match=r"--from-file: .*UTF-8"):
+        choose_target({**NONE_GIVEN, "from_file": path}, NOW, "büro")
