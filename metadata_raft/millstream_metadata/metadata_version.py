@@ -29,6 +29,12 @@ OLDEST_VERSION = 17
 KEY_HASH_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
+#: Why a node stops that has met running nodes below ``OLDEST_VERSION``.
+CLUSTER_TOO_OLD = (
+    f"the running nodes are below metadata version {OLDEST_VERSION}, which a rolling upgrade to "
+    "this release needs. Start this node with its previous release again. Then upgrade all nodes "
+    "to 0.7.0 without metadata.version.max, or stop all nodes and upgrade them together"
+)
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -82,16 +88,6 @@ class NewerMetadataError(Exception):
             f"the cluster uses {found}, but this release of Millstream supports only metadata "
             f"versions up to {LATEST_VERSION}: upgrade this node"
         )
-
-
-def describe_too_old(version: int) -> str:
-    """Return the upgrade step for a node that has met a running cluster of this version."""
-    return (
-        f"the running cluster is at metadata version {version}, and a rolling upgrade to this "
-        f"release needs version {OLDEST_VERSION}. Start this node with its previous release again. "
-        "Then upgrade all nodes to 0.7.0 without metadata.version.max, or stop all nodes and "
-        "upgrade them together"
-    )
 
 
 def check_supported(version: int) -> None:

@@ -59,8 +59,16 @@ def test_a_cluster_of_0_6_0_is_upgraded_only_after_a_full_stop(tmp_path):
                     cluster.wait_ready()
                     wait_in_sync(cluster)
 
-            for node in plan.nodes:
+            # With another voter down, there is no leader to ask.
+            for node in plan.with_role("metadata")[:2]:
                 cluster.kill(node.name)
+            released.run_version(voter)
+            assert "upgrade all nodes to 0.7.0" in start_until_exit(cluster, voter)
+            released.run_version(voter, old)
+
+            for node in plan.nodes:
+                if cluster.is_running(node.name):
+                    cluster.kill(node.name)
             upgraded = [node for node in plan.nodes if node not in (voter, broker)]
             for node in upgraded:
                 released.run_version(node)

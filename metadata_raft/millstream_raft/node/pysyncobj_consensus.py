@@ -119,6 +119,8 @@ class PySyncObjConsensus:
         self._version = version
         self._metadata_versions = metadata_versions
         self._peer_version_min = peer_version_min
+        #: True once a voter was rejected because of its release.
+        self.has_met_old_voter = False
         self._listener: CommitListener | None = None
         self._callbacks: list[LeadershipCallback] = []
         self._seen = LeadershipSeen(False, None, 0)
@@ -280,6 +282,7 @@ class PySyncObjConsensus:
         if not self._running:
             raise ServiceError(Reason.UNAVAILABLE, "the node is starting")
         if hello.metadata_versions.supported < self._peer_version_min:
+            self.has_met_old_voter = True
             raise ServiceError(
                 Reason.PERMISSION_DENIED,
                 f"node {hello.from_node_id} runs a release that does not support metadata version "

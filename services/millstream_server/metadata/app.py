@@ -46,6 +46,9 @@ ConsensusFactory = Callable[[StateMachine], Consensus]
 class ServedConsensus(Protocol):
     """A consensus whose voters talk to each other over this node's port."""
 
+    #: True once a voter was rejected because of its release.
+    has_met_old_voter: bool
+
     @property
     def servicer(self) -> RaftServicer:
         """The handler of the streams from the other voters."""
@@ -168,6 +171,11 @@ class MetadataApp:
             lambda: self.controller.image,
             self.controller.version_limits,
         )
+
+    @property
+    def has_met_old_voter(self) -> bool:
+        """True once a voter that does not support ``OLDEST_VERSION`` has tried to connect."""
+        return isinstance(self.consensus, ServedConsensus) and self.consensus.has_met_old_voter
 
     def _versions(self) -> Mapping[int, str]:
         return self.consensus.versions if isinstance(self.consensus, ServedConsensus) else {}

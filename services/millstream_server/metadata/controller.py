@@ -21,7 +21,7 @@ from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
 from millstream_metadata.decisions.version import VersionLimit, check_proposable, decide_start
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import OLDEST_VERSION, describe_too_old
+from millstream_metadata.metadata_version import CLUSTER_TOO_OLD, OLDEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -335,7 +335,7 @@ class Controller:
         self._has_met_old_node = False
         await asyncio.sleep(self._config.old_nodes_wait_ms / 1000)
         if self._has_met_old_node:
-            self._fail_stop(describe_too_old(self.image.metadata_version))
+            self._fail_stop(CLUSTER_TOO_OLD)
 
     def _activate(self, epoch: int) -> bool:
         if not self._consensus.is_leader or self.image.controller_epoch != epoch:

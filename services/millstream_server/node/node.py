@@ -18,7 +18,7 @@ from prometheus_client import CollectorRegistry, Gauge, Info
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import highest_allowed
+from millstream_metadata.metadata_version import CLUSTER_TOO_OLD, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
@@ -693,6 +693,8 @@ class Node:
             _log.warning("waiting for the metadata quorum", reason=str(error))
         assert self._view is not None
         if not self._view.image.version:  # The quorum may have had no leader at the start.
+            if self._metadata is not None and self._metadata.has_met_old_voter:
+                raise NodeStartError(CLUSTER_TOO_OLD)
             await self._check_running_version()
         return None
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 
-from millstream_metadata.metadata_version import FIRST_VERSION, OLDEST_VERSION, describe_too_old
+from millstream_metadata.metadata_version import CLUSTER_TOO_OLD, OLDEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import DescribeQuorumResponse
 from millstream_server.node.quorum.voter_reports import describe_quorum_at
@@ -29,9 +29,9 @@ async def check_running_version(voters: Mapping[int, str], dial: Dial) -> None:
         return
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + _REPLAY_S
-    while (version := max(one.quorum.metadata_version for one in descriptions)) < OLDEST_VERSION:
+    while max(one.quorum.metadata_version for one in descriptions) < OLDEST_VERSION:
         if loop.time() >= deadline_s:
-            raise ServiceError(Reason.CLUSTER_MISMATCH, describe_too_old(version or FIRST_VERSION))
+            raise ServiceError(Reason.CLUSTER_MISMATCH, CLUSTER_TOO_OLD)
         await asyncio.sleep(_PAUSE_S)
         descriptions += await _describe(voters, dial)
 
