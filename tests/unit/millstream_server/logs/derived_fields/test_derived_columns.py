@@ -47,7 +47,7 @@ def test_a_scan_filters_and_counts_derived_fields_as_the_line_parser_does(seed, 
         labels = Counter(
             label
             for line in lines
-            for label in labels_in(field.read(line), labeller_for(field, line, is_exact=False))
+            for label in labels_in(field.read(line), labeller_for(field, line, is_exact=True))
         )
         assert counted(records, extraction, name) == labels, name
         value = quoted_value(random.choice(sorted(labels)))
