@@ -14,6 +14,7 @@ import pytest
 from pysyncobj.poller import createPoller
 from pysyncobj.tcp_connection import CONNECTION_STATE, TcpConnection
 
+from millstream_metadata.decisions.version import own_report
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
 from millstream_protocol.v1 import raft_pb2 as wire
@@ -51,7 +52,10 @@ def follower_of(target: QuorumTarget) -> int:
 
 def hello(from_node_id: int, to_node_id: int, cluster_id: str = CLUSTER_ID) -> bytes:
     greeting = wire.RaftHello(
-        cluster_id=cluster_id, from_node_id=from_node_id, to_node_id=to_node_id
+        cluster_id=cluster_id,
+        from_node_id=from_node_id,
+        to_node_id=to_node_id,
+        metadata_versions=own_report(0),
     )
     return wire.SendMessagesRequest(hello=greeting).SerializeToString()
 
