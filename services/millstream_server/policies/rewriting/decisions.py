@@ -31,7 +31,7 @@ from millstream_server.policies.rewriting.messages import (
     TopicRules,
 )
 from millstream_server.policies.rewriting.records.interface import TaskRecords
-from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
+from millstream_server.policies.rewriting.records.sampling import SampledLine, line_positions
 from millstream_server.policies.rewriting.widened_conditions import (
     reads_changed_derived_field,
     reads_record,

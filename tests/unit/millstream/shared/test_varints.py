@@ -1,3 +1,5 @@
+"""Varints have their shortest form, and malformed ones are rejected."""
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -9,7 +9,7 @@ import pytest
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.traces.ids import normalized_id, request_id_of
 from millstream_server.policies.rewriting.messages import PolicyRule
-from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
+from millstream_server.policies.rewriting.records.sampling import SampledLine, line_positions
 from tests.unit.millstream_server.policies.test_conditions import unaffected
 
 HALF = PolicyRule("p", "", 0.5)

@@ -29,7 +29,7 @@ from millstream_server.policies.rewriting.records.interface import (
     GrownTooLargeError,
     TaskRecords,
 )
-from millstream_server.policies.rewriting.sampling import sample_positions
+from millstream_server.policies.rewriting.records.sampling import sample_positions
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch
 from millstream_server.sealing.rows.from_batches import rows_from

@@ -26,7 +26,7 @@ from millstream_server.policies.rewriting.records.interface import (
     GrownTooLargeError,
     TaskRecords,
 )
-from millstream_server.policies.rewriting.sampling import SampledLine, line_positions
+from millstream_server.policies.rewriting.records.sampling import SampledLine, line_positions
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.terms.term import Term
