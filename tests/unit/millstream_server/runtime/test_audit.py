@@ -187,7 +187,7 @@ async def test_a_call_that_the_client_must_send_elsewhere_is_not_logged(port: Po
 
 async def test_a_call_forwarded_by_another_node_is_not_logged_again(port: Port) -> None:
     request = broker.DeleteRecordsRequest(forwarded=True)
-    assert await port.lines("DeleteRecords", request) == []
+    assert len(await port.lines("DeleteRecords", request)) == 1, "any client can set this field"
     passed_on = [("millstream-client", "ipv4:127.0.0.1:9")]
     assert await port.lines("DeleteGroup", metadata=passed_on) == []
 

@@ -16,6 +16,7 @@ from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.prefilter import literals
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.terms.values import as_written
 from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import field_of, random_query, random_records, record_of
@@ -165,7 +166,8 @@ def test_counts_are_grouped_by_field_and_time_bucket():
         for one in log.records
     )
     assert {
-        (one.bucket_start_ms, *one.values): one.count for one in response.counts.groups
+        (one.bucket_start_ms, *map(as_written, one.values)): one.count
+        for one in response.counts.groups
     } == expected
     assert not response.hits
 
