@@ -46,6 +46,11 @@ def own_report(configured_max: int) -> pb.MetadataVersionReport:
     return pb.MetadataVersionReport(supported=LATEST_VERSION, configured_max=configured_max)
 
 
+def allowed_version(report: pb.MetadataVersionReport) -> int:
+    """The highest metadata version that both the release and the settings of a node allow."""
+    return min(report.supported, report.configured_max or report.supported)
+
+
 def version_limits(
     image: Image, voter_ids: Iterable[int], voters: Reports, sessions: Reports
 ) -> list[VersionLimit]:
@@ -64,9 +69,8 @@ def version_limits(
 def _limit(image: Image, node_id: int, report: pb.MetadataVersionReport | None) -> VersionLimit:
     if report is None:
         return VersionLimit(node_id, image.metadata_version, "disconnected")
-    if 0 < report.configured_max < report.supported:
-        return VersionLimit(node_id, report.configured_max, "setting")
-    return VersionLimit(node_id, report.supported, "software")
+    version = allowed_version(report)
+    return VersionLimit(node_id, version, "setting" if version < report.supported else "software")
 
 
 def decide_raise(image: Image, limits: Sequence[VersionLimit]) -> tuple[pb.MetadataCommand, ...]:

@@ -18,7 +18,12 @@ from millstream_metadata.commands.apply import encode_entry
 from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import Decision
 from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
-from millstream_metadata.decisions.version import VersionLimit, check_proposable, decide_start
+from millstream_metadata.decisions.version import (
+    VersionLimit,
+    allowed_version,
+    check_proposable,
+    decide_start,
+)
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import CLUSTER_TOO_OLD, OLDEST_VERSION
@@ -103,7 +108,7 @@ class Controller:
 
     def note_waiting_node(self, report: command_pb.MetadataVersionReport) -> None:
         """Take note of a node that tries to register while this controller is not active."""
-        if min(report.supported, report.configured_max or report.supported) < OLDEST_VERSION:
+        if allowed_version(report) < OLDEST_VERSION:
             self._has_met_old_node = True
 
     def on_activity(self, callback: ActivityCallback) -> None:
