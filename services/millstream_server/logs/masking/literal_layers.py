@@ -12,10 +12,12 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.parsing.layers import (
     LAYERS_MAX,
     Layer,
+    compiled_formats,
     is_object,
     layers_from,
     matched_layer,
 )
+from millstream_server.logs.fields.parsing.pairs import parse_pairs
 from millstream_server.logs.formats.text import visible_text
 from millstream_server.logs.parsers.matching.conditions import condition_texts
 from millstream_server.logs.parsers.matching.own_texts import own_texts
@@ -53,7 +55,19 @@ def _as_written(layers: list[Layer], text: str) -> list[Layer]:
         if layer.is_repaired:
             layers = layers_from(matched_layer(text, text))
         else:
+            if layer.format.names_sender and "\\" in text:
+                layer = _with_plain_pairs(layer, text)
             is_written = layer.implied is None
             found.append(layer if is_written else replace(layer, implied=None, rank=None))
             text = visible_text(layer.inner or "")
     return found
+
+
+def _with_plain_pairs(layer: Layer, text: str) -> Layer:
+    """Read the structured data of RFC 5424 like any pairs, in which ``\\]`` is no escape."""
+    for pattern, row, groups in compiled_formats(only_wrappers=False):
+        if row is layer.format and (found := pattern.match(text)):
+            pairs = parse_pairs(found.groupdict().get("_pairs") or "").pairs
+            header = {name: layer.fields[name] for _, name in groups if name in layer.fields}
+            return replace(layer, fields=layer.fields | pairs | header)
+    return layer

@@ -44,9 +44,12 @@ def test_a_parser_of_a_whole_object_hides_no_field_of_a_parser_of_its_message():
             "/x",
             '{"msg":"ann came","remote_addr":"::1","request":"GET /x HTTP/1.1","status":200}',
         ),
+        ("list", "[a]", r'<14>1 2026-01-31T12:00:00Z web cart - - [x@1 list="[a\]"] ann came'),
     ],
 )
-def test_a_repaired_or_implied_field_rules_out_no_parser_of_the_second_reading(field, value, line):
+def test_a_field_that_is_not_written_so_rules_out_no_parser_of_the_second_reading(
+    field, value, line
+):
     others = ((FieldTest(field, (value,), is_negated=True),),)
     visit = replace(parser("visit", r"(?P<client>\w+) came", "client"), alternatives=others)
     masked = masked_lines(CLIENTS, [line], ParserSet([WHOLE_OBJECT, visit]))
