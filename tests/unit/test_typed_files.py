@@ -83,6 +83,8 @@ def declared(entry, typed):
             ("rule", f"query: {text}", text)
             for text in ("500", "010", "1.10", "no", "true", "12:00:00", "2026-01-05", "=")
         ),
+        ("rule", "query: order#123\n#comment", "order#123"),
+        ("rule", "query: 'order #123' #comment", "order #123"),
         ("rule", "to: [007, on]", ("007", "on")),
         ("rule", "query: '\"timed out\"'", '"timed out"'),
         ("rule", r'description: "\ud83d\ude00"', "\U0001f600"),
@@ -119,6 +121,7 @@ def test_a_yaml_value_is_read_as_the_type_of_its_key(entry, typed, value):
         ("rule", 'query: "timed out" level=error', "line 5: .*single quotes"),
         ("rule", 'query: "timed out', "quoted scalar in line 5"),
         ("rule", "query: error: disk full", "line 5: .*single quotes"),
+        ("policy", "where: order #123", "line 5: # ends the value; .*single quotes"),
         ("rule", "query: *timeout", "line 5: .*single quotes"),
         ("parser", r'regex: "\d+"', "line 5: .*single quotes"),
         ("parser", r'regex: "\bid\b"', "line 5: .*backspace; use single quotes$"),

@@ -14,6 +14,8 @@ from ruamel.yaml.constructor import ConstructorError, SafeConstructor
 from ruamel.yaml.error import MarkedYAMLError
 from ruamel.yaml.nodes import MappingNode, ScalarNode
 from ruamel.yaml.reader import ReaderError
+from ruamel.yaml.scanner import Scanner
+from ruamel.yaml.tokens import ScalarToken
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.text.settings_files import no_break_space_note
@@ -68,6 +70,17 @@ class _ContentError(ConstructorError):
     """An error that needs no advice on syntax."""
 
 
+class _Scanner(Scanner):
+    def scan_plain(self) -> ScalarToken:
+        """Reject ``order #123``. YAML reads it as ``order``, so a drop would remove more."""
+        token: ScalarToken = super().scan_plain()
+        is_same_line = self.reader.line == token.end_mark.line
+        if is_same_line and self.reader.peek() == "#" and self.reader.peek(1).isalnum():
+            problem = "# ends the value; put the value in single quotes, or a space after #"
+            raise _ContentError(None, None, problem, token.end_mark)
+        return token
+
+
 for _tag in ("str", "bool", "int", "float", "timestamp", "value"):
     _TextConstructor.add_constructor(f"tag:yaml.org,2002:{_tag}", _TextConstructor.construct_text)
 
@@ -85,7 +98,7 @@ def parse_yaml[Content](content: bytes, source: str, kind: type[Content]) -> Con
 
 def _load(content: bytes, source: str) -> Any:
     yaml = YAML(typ="safe", pure=True)  # The parser in C knows only YAML 1.1.
-    yaml.Constructor = _TextConstructor
+    yaml.Scanner, yaml.Constructor = _Scanner, _TextConstructor
     try:
         return yaml.load(BytesIO(content))  # Warnings about a stream do not quote its lines.
     except MarkedYAMLError as error:
