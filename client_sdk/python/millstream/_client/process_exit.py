@@ -1,7 +1,7 @@
 """Lets clients and log handlers finish when a process exits, also a worker process.
 
 - A forked ``multiprocessing`` worker clears the ``atexit`` functions that it has inherited.
-- ``multiprocessing`` stops daemon workers with SIGTERM, as at the end of ``with Pool()``.
+- SIGTERM runs no ``atexit`` function. Docker, systemd and the end of ``with Pool()`` send it.
 - A process of Celery's prefork pool exits with ``os._exit``, which runs no ``atexit`` function.
 
 Exit functions run in reverse order of registration. This module imports the loop thread's module
@@ -10,14 +10,14 @@ first, so the clients' event loops are still running when their ``on_exit`` is c
 
 import atexit
 import sys
-import threading
 import weakref
 from collections.abc import Callable
 from typing import Protocol
 
 import millstream._client.loop_thread  # noqa: F401
+from millstream._client.exit_status import fail_at_exit
 from millstream._client.fork import watch_forks
-from millstream._client.sigterm import DelayedSigterm
+from millstream._client.sigterm import DelayedSigterm, ignores_sigterm
 from millstream._threads import BackgroundThread
 
 
@@ -33,50 +33,40 @@ class ExitHooks:
     def __init__(self) -> None:
         self._at_exit: list[Callable[[], None]] = []
         self._at_kill: list[Callable[[], None]] = []
-        self._is_needed = False
+        self._owners: weakref.WeakSet[object] = weakref.WeakSet()
         self._watches_celery = False
-        self._sigterm: DelayedSigterm | None = None
+        self._sigterm = DelayedSigterm(self._killed)
         watch_forks(self)
 
     def register(self, at_exit: Callable[[], None], at_kill: Callable[[], None]) -> None:
         """Call ``at_exit`` like an ``atexit`` function, also in a ``multiprocessing`` worker.
 
-        ``at_kill`` is called instead, in any thread, if a pool stops its worker in another way.
+        ``at_kill`` is called instead, in any thread, if SIGTERM or Celery stops the process.
         """
         self._at_exit.append(at_exit)
         self._at_kill.append(at_kill)
         atexit.register(at_exit)
 
-    def watch_pools(self) -> None:
-        """Prepare for ``at_kill``. Call this whenever there is something to deliver."""
+    def watch_kill(self, owner: object) -> None:
+        """Prepare for ``at_kill``. Call this whenever the owner has something to deliver, because
+        a fork or the application may have restored the default action of SIGTERM."""
+        if owner not in self._owners:
+            self._owners.add(owner)
         if not self._watches_celery:
             shutdown = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
             if shutdown is not None:
                 self._watches_celery = True
                 shutdown.connect(self._killed, weak=False)
-        if self._sigterm is not None:
-            return
-        if not is_worker():
-            # A forkserver's child imports the main module, which may log, before it is a worker.
-            if not self._is_needed:
-                self._is_needed = True
-                self._await_worker()
-        elif (
-            threading.current_thread() is threading.main_thread()
-            and sys.modules["multiprocessing.process"].current_process().daemon
-        ):
-            self._sigterm = DelayedSigterm(self._killed)
-            self._sigterm.install()
+        self._sigterm.install()
+
+    def forget_kill(self, owner: object) -> None:
+        """Undo ``watch_kill``. After the last owner, SIGTERM has its default action again."""
+        self._owners.discard(owner)
+        if not self._owners:
+            self._sigterm.uninstall()
 
     def on_fork(self) -> None:
-        """Reset the state in a forked child, which has nothing to deliver yet."""
-        self._is_needed = False
-        sigterm, self._sigterm = self._sigterm, None
-        if sigterm is not None:
-            sigterm.uninstall()
-        self._await_worker()
-
-    def _await_worker(self) -> None:
+        """Register the exit functions again if the forked child becomes a worker."""
         if (util := sys.modules.get("multiprocessing.util")) is not None:
             util.register_after_fork(self, ExitHooks._became_worker)
 
@@ -84,8 +74,6 @@ class ExitHooks:
         for function in self._at_exit:
             atexit.unregister(function)
             atexit.register(function)
-        if self._is_needed:
-            self.watch_pools()
 
     def _killed(self, **_: object) -> None:
         for function in self._at_kill:  # The clients are first, because they may log.
@@ -95,20 +83,20 @@ class ExitHooks:
 class ExitAware(Protocol):
     """A client that has work to finish."""
 
-    def on_exit(self) -> None:
-        """Finish that work, because the process exits."""
+    def on_exit(self) -> bool | None:
+        """Finish that work, because the process exits. Returns True if records were lost."""
 
 
-# For each client, whether it is also called when a pool kills the process.
+# For each client, whether it is also called when the process is killed.
 _clients: weakref.WeakKeyDictionary[ExitAware, bool] = weakref.WeakKeyDictionary()
-# The main thread may be stopped while it holds a lock that a client needs, such as a log handler's.
+# A client may wait forever, for example in a callback of the application.
 _KILL_WAIT_S = 15.0
 
 
 def watch_exit(client: ExitAware, *, even_if_killed: bool = False) -> None:
     """Call ``client.on_exit()`` when the process exits, if the client still exists.
 
-    With ``even_if_killed``, the client must also call ``exit_hooks.watch_pools``, and ``on_exit``
+    With ``even_if_killed``, the client must also call ``exit_hooks.watch_kill``, and ``on_exit``
     may then run in another thread while the application is in the middle of a call.
     """
     _clients[client] = even_if_killed
@@ -119,21 +107,29 @@ def forget_exit(client: ExitAware) -> None:
     _clients.pop(client, None)
 
 
-def _finish_clients(*, is_killed: bool = False) -> None:
-    for client, even_if_killed in list(_clients.items()):
-        if even_if_killed or not is_killed:
-            client.on_exit()
+def _finish_clients() -> None:
+    # A list, so that every client is called.
+    losses = [client.on_exit() for client in list(_clients)]
+    if any(losses):
+        fail_at_exit()
 
 
 def _finish_clients_before_kill() -> None:
-    if any(list(_clients.values())):
-        thread = BackgroundThread(lambda: _finish_clients(is_killed=True), "millstream-exit")
-        try:
-            thread.start()
-        except RuntimeError:  # Python is already exiting, and starts no more threads.
-            _finish_clients(is_killed=True)
-        else:
-            thread.join(_KILL_WAIT_S)
+    clients = [client for client, even_if_killed in list(_clients.items()) if even_if_killed]
+    if not clients or ignores_sigterm():  # A process that continues needs its transactions.
+        return
+
+    def finish() -> None:
+        for client in clients:
+            client.on_exit()
+
+    thread = BackgroundThread(finish, "millstream-exit")
+    try:
+        thread.start_unlisted()
+    except RuntimeError:  # Python is already exiting, and starts no more threads.
+        finish()
+    else:
+        thread.join(_KILL_WAIT_S)
 
 
 exit_hooks = ExitHooks()

@@ -1,95 +1,212 @@
 """Runs a function before SIGTERM kills a process that does not handle this signal."""
 
 import atexit
+import ctypes
+import faulthandler
 import os
 import signal
 import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from queue import Empty
+from typing import Any, NamedTuple
 
-from millstream._threads import BackgroundThread, SimpleQueue, threads_are_greenlets
+from millstream._threads import BackgroundThread, SimpleQueue, original
 
-# How long the main thread gets to react to SIGTERM after the function has returned.
-_MAIN_THREAD_WAIT_S = 1.0
+# How long the main thread stops for the function. It then continues, because the signal may have
+# interrupted it while it held a lock that the function needs, such as that of a log handler.
+_PAUSE_S = 1.0
+# No traceback begins with this byte.
+_STOP = b"\0"
 
 
 class DelayedSigterm:
-    """Delays the default action of SIGTERM until a function has returned.
+    """Delays the default action of SIGTERM until a function has returned in another thread.
 
     Python runs a signal handler only when the main thread returns to the interpreter, which a long
-    call into C can prevent. So a separate thread waits for the signal on the wakeup descriptor,
-    calls the function, and kills the process if the main thread does not.
+    call into C can prevent. So ``faulthandler`` also reports the signal, through a pipe. Unlike the
+    wakeup descriptor, which belongs to the event loop, it stops as soon as the application sets a
+    handler, so it never reports a signal that the application has handled.
+
+    The first process of a container ignores an unhandled SIGTERM, so that one keeps running.
     """
 
     def __init__(self, function: Callable[[], None]) -> None:
         self._function = function
-        self._returned: SimpleQueue[None] = SimpleQueue()
-        self._pipe: tuple[int, int] | None = None
-        self._is_finished = self._is_exiting = False
+        self._alarm: _Alarm | None = None
+        # The threads that have blocked the signal for a fork.
+        self._forking: set[int] = set()
+        # The thread that takes the item calls the function.
+        self._unclaimed = [True]
+        if hasattr(os, "register_at_fork"):  # Windows has no fork.
+            os.register_at_fork(
+                before=self._before_fork,
+                after_in_parent=self._after_fork,
+                after_in_child=self._in_child,
+            )
+
+    def __eq__(self, other: object) -> bool:
+        """Equal ``SIG_DFL``, so that code which only replaces the default action replaces this."""
+        return other is self or other is signal.SIG_DFL
+
+    def __hash__(self) -> int:
+        return hash(signal.SIG_DFL)
+
+    def __call__(self, *_: object) -> None:
+        """Handle the signal in the main thread."""
+        if not self._is_installed():
+            return  # the application's own handler has called the previous one
+        try:
+            BackgroundThread(self._terminate, "millstream-sigterm").start_unlisted()
+        except RuntimeError:
+            _take_default_action()
+        if not ignores_sigterm():
+            original("time", "sleep")(_PAUSE_S)  # A handler must not switch greenlets.
 
     def install(self) -> None:
-        """Do nothing if the application handles or ignores SIGTERM. Call on the main thread."""
-        if sys.platform == "win32" or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        """Do nothing outside the main thread, or if the application handles or ignores SIGTERM."""
+        if signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL or sys.platform == "win32":
             return
-        if threads_are_greenlets():
-            return  # reading the pipe would block the whole worker
-        with suppress(OSError, RuntimeError, ValueError):  # out of descriptors or threads
-            reader, writer = os.pipe()
-            os.set_blocking(writer, False)
-            BackgroundThread(lambda: self._wait(reader), "millstream-sigterm").start()
-            self._pipe = reader, writer
-            _replace_wakeup_descriptor(-1, writer)
-            signal.signal(signal.SIGTERM, self._handle)
-            atexit.register(setattr, self, "_is_exiting", True)
+        # The thread may be the wrong one, and the process may be out of descriptors or threads.
+        with suppress(ValueError, AttributeError, OSError, RuntimeError):
+            if _action() is not None:
+                return  # Python does not know the handlers of a host such as uWSGI
+            signal.signal(signal.SIGTERM, self)
+            atexit.unregister(self._at_exit)
+            atexit.register(self._at_exit)
+            self._stop_alarm()
+            self._alarm = _Alarm(self._terminate)
 
     def uninstall(self) -> None:
-        """Restore the default action in a forked child, which has no waiting thread."""
-        if self._pipe is None:
-            return
+        """Restore the default action. Does nothing outside the main thread."""
         if self._is_installed():
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        _replace_wakeup_descriptor(self._pipe[1], -1)
-        for descriptor in self._pipe:
-            os.close(descriptor)
-        self._pipe = None
+            with suppress(ValueError):
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        if not self._is_installed():
+            self._stop_alarm()
 
     def _is_installed(self) -> bool:
-        return signal.getsignal(signal.SIGTERM) == self._handle
+        return signal.getsignal(signal.SIGTERM) is self
 
-    def _handle(self, *_: object) -> None:
-        if not self._is_installed() or self._pipe is None:
-            return  # the application's own handler has called the previous one
-        with suppress(OSError):
-            os.write(self._pipe[1], bytes([signal.SIGTERM]))  # asyncio may have the descriptor
-        if self._is_exiting and not self._is_finished:
-            # A pool also tells its idle workers to exit. The exit functions then do the same work
-            # as the function, which would wait for the locks that they hold.
+    def _stop_alarm(self) -> None:
+        alarm, self._alarm = self._alarm, None
+        if alarm is not None:
+            alarm.stop()
+
+    def _terminate(self) -> None:
+        try:
+            self._unclaimed.pop()
+        except IndexError:
             return
-        while not self._is_finished:
-            with suppress(Empty):
-                self._returned.get(timeout=_MAIN_THREAD_WAIT_S)
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        signal.raise_signal(signal.SIGTERM)
-
-    def _wait(self, reader: int) -> None:
-        while signal.SIGTERM not in os.read(reader, 512) or not self._is_installed():
-            pass
         try:
             self._function()
         finally:
-            self._is_finished = True
-            self._returned.put(None)
-            # The first signal is lost if it arrives just before the main thread blocks.
-            os.kill(os.getpid(), signal.SIGTERM)
-            threading.Event().wait(_MAIN_THREAD_WAIT_S)
-            os.kill(os.getpid(), signal.SIGKILL)
+            _take_default_action()
+
+    def _at_exit(self) -> None:
+        """Let a signal that has arrived decide the exit status."""
+        if not (self._unclaimed or ignores_sigterm()):
+            SimpleQueue[None]().get()
+        self._stop_alarm()
+
+    def _before_fork(self) -> None:
+        """Hold the signal back from the child, which would report it to this process."""
+        if self._alarm is not None:
+            blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+            if signal.SIGTERM not in blocked:
+                self._forking.add(threading.get_ident())
+
+    def _after_fork(self) -> None:
+        if threading.get_ident() in self._forking:
+            self._forking.remove(threading.get_ident())
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+    def _in_child(self) -> None:
+        """Restore the default action, because the child has nothing to deliver yet."""
+        self._unclaimed = [True]
+        self.uninstall()
+        self._after_fork()
+        self._forking.clear()
 
 
-def _replace_wakeup_descriptor(old: int, new: int) -> None:
-    """Leave a descriptor in place that the application has set."""
-    found = signal.set_wakeup_fd(new)
-    if found != old:
-        with suppress(OSError, ValueError):  # it was inherited, and has been closed
-            signal.set_wakeup_fd(found)
+class _Alarm:
+    """Calls a function in its own thread at SIGTERM, until the signal's action is changed."""
+
+    def __init__(self, function: Callable[[], None]) -> None:
+        self._function = function
+        self._pid = os.getpid()
+        self._has_read: SimpleQueue[None] = SimpleQueue()
+        self._reader, self._writer = os.pipe()
+        self._is_open = True
+        os.set_blocking(self._writer, False)
+        try:
+            BackgroundThread(self._read, "millstream-sigterm").start_unlisted()
+        except RuntimeError:
+            self._close()
+            raise
+        faulthandler.register(signal.SIGTERM, self._writer, all_threads=False, chain=True)
+        self._action = _action()
+
+    def stop(self) -> None:
+        """Stop the thread, and leave the signal's handler in place."""
+        action = _action()
+        faulthandler.unregister(signal.SIGTERM)  # This restores the action that it has replaced.
+        if action != self._action:
+            _c_api().set_action(signal.SIGTERM, action)
+        with suppress(OSError, Empty):
+            if self._is_open and self._pid == os.getpid():
+                os.write(self._writer, _STOP)
+                self._has_read.get(timeout=_PAUSE_S)
+            self._close()
+
+    def _read(self) -> None:
+        data = b""
+        with suppress(OSError):
+            data = os.read(self._reader, 1)
+        # A daemon may close all descriptors, whose numbers then belong to other files.
+        self._is_open = bool(data)
+        self._has_read.put(None)
+        if data not in (b"", _STOP):
+            self._function()
+
+    def _close(self) -> None:
+        if self._is_open:
+            self._is_open = False
+            for descriptor in (self._reader, self._writer):
+                original("os", "close")(descriptor)
+
+
+class _CApi(NamedTuple):
+    """Unlike ``signal``, Python's C API works in any thread, and knows every handler."""
+
+    get_action: Any
+    set_action: Any
+
+
+@cache
+def _c_api() -> _CApi:
+    number, action = ctypes.c_int, ctypes.c_void_p
+    return _CApi(
+        ctypes.PYFUNCTYPE(action, number)(("PyOS_getsig", ctypes.pythonapi)),
+        ctypes.PYFUNCTYPE(action, number, action)(("PyOS_setsig", ctypes.pythonapi)),
+    )
+
+
+def _action() -> int | None:
+    """Return the address of the signal's handler, or None for the default action."""
+    address: int | None = _c_api().get_action(signal.SIGTERM)
+    return address
+
+
+def ignores_sigterm() -> bool:
+    """True in the first process of a container, which an unhandled SIGTERM does not kill."""
+    return os.getpid() == 1
+
+
+def _take_default_action() -> None:
+    # This repeats, because ``faulthandler`` sets its handler again after each signal.
+    while not ignores_sigterm():
+        _c_api().set_action(signal.SIGTERM, None)
+        os.kill(os.getpid(), signal.SIGTERM)

@@ -153,14 +153,16 @@ class AsyncProducer(UnsupportedProducerNames):
         """Leave the unsent records to the parent process."""
         forget_exit(self)
 
-    def on_exit(self) -> None:
-        """Report unsent records if the program exits without closing the producer."""
-        left = sum(batch.size for batch in self._core.sender.pending())
-        if self._transactions.in_progress and not self._dispatcher.closed:
-            give_up_the_transaction()
-        elif left and not self._dispatcher.closed:
-            give_up_the_last(left)
-        report_the_last(self._core.unreported.take())
+    def on_exit(self) -> bool:
+        """Report unsent records if the program exits without closing the producer. Returns True
+        if records were lost."""
+        lost = 0
+        if not self._dispatcher.closed:
+            if self._transactions.in_progress:
+                give_up_the_transaction()
+            elif lost := sum(batch.size for batch in self._core.sender.pending()):
+                give_up_the_last(lost)
+        return report_the_last(self._core.unreported, lost)
 
     async def __aenter__(self) -> Self:
         """Connect to the cluster."""

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
+from millstream._producer.unreported import UnreportedFailures
 
 _log = get_logger("millstream")
 # How long an exiting program waits while no record is being delivered.
@@ -29,10 +29,12 @@ def send_the_last(left: int, flush: Callable[[float], int]) -> int:
     return left
 
 
-def report_the_last(failure: MillstreamError | None) -> None:
-    """Log the failure that ``close`` would have raised."""
-    if failure is not None:
+def report_the_last(unreported: UnreportedFailures, undelivered: int) -> bool:
+    """Log the failure that ``close`` would have raised. Returns True if the program has failed,
+    which the owner of a producer with ``ignore_failures`` decides itself."""
+    if (failure := unreported.take()) is not None:
         _log.error("the program is exiting with an unreported failure: %s", failure)
+    return unreported.is_enabled and (failure is not None or undelivered > 0)
 
 
 def give_up_the_last(left: int) -> None:

@@ -99,6 +99,7 @@ class Producer(UnsupportedProducerNames):
             thread.run(self._dispatcher.start_without_login())
         watch_forks(self)
         watch_exit(self, even_if_killed=True)
+        exit_hooks.watch_kill(self)
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[ProducerOptions]) -> Self:
@@ -123,6 +124,7 @@ class Producer(UnsupportedProducerNames):
         if self._transactions.in_progress:
             self._inputs.rewind()
         self._thread.end(self._transactions.close(timeout), lambda: self._dispatcher.drain(timeout))
+        exit_hooks.forget_kill(self)
         self._news.put(None)
         self._run_callbacks()
         self._core.unreported.check(leaving)
@@ -131,18 +133,21 @@ class Producer(UnsupportedProducerNames):
         """Drop the pending callbacks in a forked child, because the parent calls them."""
         self._due.clear()
 
-    def on_exit(self) -> None:
-        """Send the buffered records, or abort the transaction, if the producer is open at exit."""
+    def on_exit(self) -> bool:
+        """Send the buffered records, or abort the transaction, if the producer is open at exit.
+        Returns True if records were lost."""
+        lost = 0
         with suppress(MillstreamError):  # The producer is no longer usable.
             self._dispatcher.check()
             left = _records(self._core.sender.pending())
             if self._transactions.in_progress:
                 abort_the_last(lambda timeout: self._thread.run(self._transactions.abort(timeout)))
             elif left:
-                self._thread.may_rest = not send_the_last(left, self._flush)
+                lost = send_the_last(left, self._flush)
+                self._thread.may_rest = not lost
             if self._config.acks == 0 and self._thread.may_rest:
                 self._thread.run(self._dispatcher.finish_streams(STALL_TIMEOUT_S))
-        report_the_last(self._core.unreported.take())
+        return report_the_last(self._core.unreported, lost)
 
     def __enter__(self) -> Self:
         """Return the producer, which is already connected."""
@@ -673,7 +678,7 @@ class Producer(UnsupportedProducerNames):
         """Wake the dispatcher to send a batch. This runs in the thread that appends."""
         self._dispatcher.woken = True
         self._thread.call_soon(self._dispatcher.send_if_woken)
-        exit_hooks.watch_pools()  # The producer may be older than the worker, as a global is.
+        exit_hooks.watch_kill(self)
 
     def _done(self, batch: Batch) -> None:
         """Handle a batch that was acknowledged or has failed. This runs on the loop thread."""

@@ -45,20 +45,22 @@ class BackgroundThread:
 
     def start(self) -> None:
         """Start the thread. Raises RuntimeError if that is impossible."""
-        if eventlet_has_patched():
-            raise UnsupportedPatchError(
-                "Millstream does not work in a process that eventlet has patched; use gevent or "
-                "threads instead of eventlet"
-            )
+        _check_eventlet()
         self.is_greenlet = self.would_be_greenlet()
         if gevent_is_loaded() and not self.is_greenlet:
             # gevent replaces the locks inside ``threading`` and ``concurrent.futures`` only if it
             # finds no other thread. The application's thread pools would otherwise deadlock.
-            original("_thread", "start_new_thread")(self._run_in_os_thread, ())
+            self.start_unlisted()
             return
         target = self._run if self.is_greenlet else self._run_in_os_thread
         self._thread = threading.Thread(target=target, name=self._name, daemon=True)
         self._thread.start()
+
+    def start_unlisted(self) -> None:
+        """Start an OS thread that ``threading`` does not know. This takes no lock, so a signal
+        handler may call it. Raises RuntimeError."""
+        _check_eventlet()
+        original("_thread", "start_new_thread")(self._run_in_os_thread, ())
 
     @property
     def is_current(self) -> bool:
@@ -94,6 +96,14 @@ class BackgroundThread:
             # The patch has changed this thread's id, so ``threading`` would print a KeyError if the
             # thread returned.
             SimpleQueue[None]().get()
+
+
+def _check_eventlet() -> None:
+    if eventlet_has_patched():
+        raise UnsupportedPatchError(
+            "Millstream does not work in a process that eventlet has patched; use gevent or "
+            "threads instead of eventlet"
+        )
 
 
 def _destroy_hub_of_this_thread() -> None:

@@ -1,7 +1,7 @@
 """Delivers the last log lines when a process exits in a way that skips ``logging.shutdown``.
 
 - ``dictConfig`` and ``fileConfig`` make ``logging.shutdown`` forget all existing handlers.
-- A worker process may run no ``atexit`` function (see ``_client/process_exit.py``).
+- A worker or a terminated process runs no ``atexit`` function (see ``_client/process_exit.py``).
 - uvicorn kills its own process with SIGTERM after a graceful shutdown.
 """
 
@@ -41,10 +41,10 @@ class ProcessExit:
         self._handlers.pop(handler, None)
 
     def watch_frameworks(self) -> None:
-        """Deliver the lines before uvicorn or a pool of workers stops the process."""
+        """Deliver the lines before uvicorn, Celery or SIGTERM stops the process."""
         if not self._watches_uvicorn and call_after_shutdown(self._deliver):
             self._watches_uvicorn = True
-        exit_hooks.watch_pools()
+        exit_hooks.watch_kill(self)
 
     def close_handlers(self, *, shutdown_follows: bool = False) -> None:
         """Deliver the lines of all handlers."""

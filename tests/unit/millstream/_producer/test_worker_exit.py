@@ -1,11 +1,12 @@
-"""A worker process sends the records of a producer that it has not closed."""
+"""A process sends the records of a producer that it has not closed, or else fails."""
 
+import signal
 import subprocess
 import sys
 
 import pytest
 
-from tests.fakes.broker import FakeCluster
+from tests.fakes.broker import FakeCluster, Fault
 from tests.waiting import LIMIT_S
 
 pytestmark = pytest.mark.slow
@@ -82,3 +83,69 @@ def test_sigterm_does_not_stop_a_worker_that_is_already_sending_its_last_records
         command = [sys.executable, program, cluster.bootstrap]
         subprocess.run(command, timeout=4 * LIMIT_S, check=True)
         assert cluster.values("t") == [b"last"] * 2
+
+
+TERMINATED_WITH_A_LOCK = """
+import logging, multiprocessing, os, signal, sys, time
+from millstream import Producer
+
+def work():
+    handler = logging.StreamHandler()
+    logging.getLogger().addHandler(handler)
+    producers = [Producer(bootstrap_servers=sys.argv[1], linger_ms=60_000) for _ in range(2)]
+    for producer in producers:
+        producer.send("t", "last")
+    with handler.lock:
+        signal.raise_signal(signal.SIGTERM)
+    time.sleep(600)
+
+if sys.argv[2] == "worker":
+    child = multiprocessing.get_context("fork").Process(target=work, daemon=True)
+    child.start()
+    child.join()
+    assert child.exitcode == -signal.SIGTERM
+else:
+    work()
+"""
+
+
+@pytest.mark.parametrize(("process", "status"), [("worker", 0), ("main", -signal.SIGTERM)])
+def test_sigterm_flushes_all_producers_although_a_log_call_holds_a_lock(process, status):
+    with FakeCluster() as cluster:
+        cluster.create_topic("t")
+        command = [sys.executable, "-c", TERMINATED_WITH_A_LOCK, cluster.bootstrap, process]
+        assert subprocess.run(command, timeout=4 * LIMIT_S).returncode == status
+        assert cluster.values("t") == [b"last"] * 2
+
+
+UNCLOSED = """
+import atexit, sys
+atexit.register(print, "exit function")
+file = open(sys.argv[2], "w")
+file.write("buffered")
+from millstream import Producer
+from millstream.compat import confluent
+producer = Producer(bootstrap_servers=sys.argv[1])
+"""
+
+
+@pytest.mark.parametrize(
+    ("code", "status"),
+    [
+        ("producer.send('t')", 120),
+        ("producer.send('t'); sys.stderr = None", 120),
+        ("producer.send('t'); raise LookupError", 1),
+        ("producer.send('t').exception()", 0),
+        ("p = confluent.Producer({'bootstrap.servers': sys.argv[1]}); p.produce('t', b'x')", 0),
+    ],
+)
+def test_a_record_that_fails_unnoticed_fails_the_process_and_skips_no_cleanup(
+    tmp_path, code, status
+):
+    with FakeCluster() as cluster:
+        cluster.create_topic("t")
+        cluster.always = Fault(reason="CORRUPT_BATCH")
+        command = [sys.executable, "-c", UNCLOSED + code, cluster.bootstrap, tmp_path / "file"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=4 * LIMIT_S)
+    assert (done.returncode, done.stdout) == (status, "exit function\n"), done.stderr
+    assert (tmp_path / "file").read_text() == "buffered"
