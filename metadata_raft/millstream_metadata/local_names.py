@@ -55,6 +55,6 @@ def local_names_after(
     state: SecurityState, change: ChangeSecurity, acls: frozenset[Acl]
 ) -> frozenset[str]:
     """Return the stored names after a change that results in these ACLs."""
-    if not (change.local_names or change.removed_acls):
+    if not (change.local_names or change.removed_acls or change.released_grants):
         return state.local_names
     return state.local_names.union(change.local_names) & users_with_acls(acls)

@@ -27,6 +27,8 @@ TRACES_VERSION = 16
 OLDEST_VERSION = 17
 #: The version from which every broker follows the hash of a topic's keys (release 0.8.0).
 KEY_HASH_VERSION = 18
+#: The version from which the image stores the sources that have adopted a grant.
+GRANT_SOURCES_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 #: Why a node stops that has met running nodes below ``OLDEST_VERSION``.

@@ -9,8 +9,10 @@ from collections.abc import Sized
 from millstream.v1 import security_service_pb2 as public
 from millstream_metadata.local_names import local_names_after
 from millstream_metadata.mappings import updated
+from millstream_metadata.security.adopted_grants import revoked_by
 from millstream_metadata.security_state import (
     Acl,
+    AdoptedGrant,
     ProviderAccount,
     ProviderUser,
     QuotaEntity,
@@ -37,9 +39,7 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
     removed_token_ids = list(change.removed_token_ids)
     if change.removed_provider_accounts:
         removed_token_ids += state.session_ids(set(change.removed_provider_accounts))
-    acls = state.acls
-    if change.acls or change.removed_acls:
-        acls = acls.difference(map(acl_of, change.removed_acls)).union(map(acl_of, change.acls))
+    acls, adopted_grants = _acls_after(state, change)
     after = SecurityState(
         updated(
             state.credentials,
@@ -73,16 +73,32 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
         ),
         local_names_after(state, change, acls),
         updated(state.provider_accounts, change.removed_provider_accounts, accounts),
+        adopted_grants,
     )
     _check_count("SCRAM credentials", after.credentials)
     _check_count("API tokens", after.tokens)
     _check_count("ACLs", after.acls)
+    _check_count("grants in all sources together", after.adopted_grants)
     _check_count("quota limits", after.quotas)
     _check_count("users of the identity provider", after.provider_users)
     _check_count("bound names, which `millstream user unbind` releases", after.provider_accounts)
     if change.provider_users:
         _check_memberships(after)
     return after
+
+
+def _acls_after(
+    state: SecurityState, change: pb.ChangeSecurity
+) -> tuple[frozenset[Acl], frozenset[AdoptedGrant]]:
+    """A removed ACL loses its sources, so that they cannot revoke a later grant that equals it."""
+    if not (change.acls or change.removed_acls or change.adopted_grants or change.released_grants):
+        return state.acls, state.adopted_grants
+    released = set(map(_adopted_grant_of, change.released_grants))
+    removed = {*map(acl_of, change.removed_acls), *revoked_by(state.adopted_grants, released)}
+    acls = state.acls.difference(removed).union(map(acl_of, change.acls))
+    kept = (grant for grant in state.adopted_grants - released if grant.acl not in removed)
+    added = (grant for grant in map(_adopted_grant_of, change.adopted_grants) if grant.acl in acls)
+    return acls, frozenset((*kept, *added))
 
 
 def snapshot_of(state: SecurityState) -> pb.ChangeSecurity:
@@ -108,6 +124,7 @@ def snapshot_of(state: SecurityState) -> pb.ChangeSecurity:
             account_message(state.provider_accounts[name])
             for name in sorted(state.provider_accounts)
         ],
+        adopted_grants=map(adopted_grant_message, sorted(state.adopted_grants)),
     )
 
 
@@ -119,6 +136,11 @@ def acl_of(message: public.Acl) -> Acl:
 def acl_message(acl: Acl) -> public.Acl:
     """Convert an ACL to its message."""
     return public.Acl(**acl._asdict())
+
+
+def adopted_grant_message(grant: AdoptedGrant) -> public.AdoptedGrant:
+    """Convert an adopted grant to its message."""
+    return public.AdoptedGrant(source=grant.source, acl=acl_message(grant.acl))
 
 
 def entity_of(message: public.QuotaEntity) -> QuotaEntity:
@@ -189,6 +211,10 @@ def account_message(account: ProviderAccount) -> public.ProviderAccount:
         subject=account.subject,
         display_name=account.display_name,
     )
+
+
+def _adopted_grant_of(message: public.AdoptedGrant) -> AdoptedGrant:
+    return AdoptedGrant(sys.intern(message.source), acl_of(message.acl))
 
 
 def _account_of(message: public.ProviderAccount) -> ProviderAccount:

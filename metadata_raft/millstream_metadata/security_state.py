@@ -84,6 +84,13 @@ class Acl(NamedTuple):
     permission: public.AclPermission.ValueType
 
 
+class AdoptedGrant(NamedTuple):
+    """A grant that a source declares. ``millstream.v1.AdoptedGrant`` describes the fields."""
+
+    source: str
+    acl: Acl
+
+
 class QuotaEntity(NamedTuple):
     """The clients that a quota applies to. None means that the entity does not have the part, and
     the empty string selects the default."""
@@ -110,6 +117,8 @@ class SecurityState(Struct, frozen=True):
     local_names: frozenset[str] = frozenset()
     # By name. They do not expire, because a name's ACLs, rules and dashboards do not either.
     provider_accounts: Mapping[str, ProviderAccount] = field(default_factory=dict)
+    # Each of these grants is also in ``acls``.
+    adopted_grants: frozenset[AdoptedGrant] = frozenset()
 
     def has_password(self, user: str) -> bool:
         """Return True if the user has a credential for any mechanism."""

@@ -24,6 +24,7 @@ from millstream_metadata.decisions.topic_batches import decide_batch
 from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
 from millstream_metadata.local_names import users_losing_credentials
+from millstream_metadata.security import adopted_grants
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -126,6 +127,7 @@ def _unregister_node(
 def _alter_security(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
+    adopted_grants.check_version(body.change, image.metadata_version)
     command = command_pb.MetadataCommand(change_security=body.change)
     former_users = users_losing_credentials(image.security, body.change)
     command.change_security.local_names.extend(former_users)

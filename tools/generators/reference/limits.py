@@ -287,7 +287,7 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 ## Security
 
 {head}
-| ACLs, API tokens, SCRAM credentials and quotas | {records.ITEMS_MAX:,} of each. A password counts as two SCRAM credentials. |
+| ACLs, adopted grants, API tokens, SCRAM credentials and quotas | {records.ITEMS_MAX:,} of each. A password counts as two SCRAM credentials. |
 | The name of a user or a user group | {_size(principals.TEXT_BYTES_MAX)} |
 | A password | {_size(PASSWORD_BYTES_MAX)} |
 | A JWT | {_size(verification._LENGTH_MAX)}, with a clock skew of {readable(verification.SKEW_MS, "ms")}. The SDKs accept {_size(TOKEN_BYTES_MAX)}, which is enough for about 250 groups with GUIDs as names. |

@@ -904,26 +904,32 @@ class AsyncAdmin:
         """Return the API tokens without their secrets, sorted by user and age."""
         return await _security.list_tokens(self._operation())
 
-    async def create_acls(self, acls: Iterable[Acl]) -> list[Acl]:
+    async def create_acls(self, acls: Iterable[Acl], *, source: str = "") -> list[Acl]:
         """Add up to 1,000 ACLs atomically, and return those that did not exist.
 
+        A ``source`` adopts all grants among them, so that ``delete_acls`` can revoke them later.
         After a retry, the result omits the ACLs that the first attempt added.
         """
-        return await _security.create_acls(self._operation(), acls)
+        return await _security.create_acls(self._operation(), acls, source)
 
     async def delete_acls(
-        self, filters: Iterable[Acl | AclFilter], *, validate_only: bool = False
+        self, filters: Iterable[Acl | AclFilter], *, source: str = "", validate_only: bool = False
     ) -> list[Acl]:
         """Atomically delete the ACLs that match any of up to 1,000 filters, and return them.
 
-        An ``Acl`` matches only itself, and ``AclFilter()`` matches all ACLs. The call is not
-        retried after an indeterminate error.
+        An ``Acl`` matches only itself, and ``AclFilter()`` matches all ACLs. A ``source`` releases
+        the matching grants that it has adopted, which deletes those that have no other source. The
+        call is not retried after an indeterminate error.
         """
-        return await _security.delete_acls(self._operation(), filters, validate_only)
+        return await _security.delete_acls(self._operation(), filters, source, validate_only)
 
     async def list_acls(self, matching: AclFilter | None = None) -> list[Acl]:
         """Return the ACLs that match a filter, or all ACLs, sorted by principal."""
         return await _security.list_acls(self._operation(), matching)
+
+    async def list_acl_sources(self) -> dict[Acl, set[str]]:
+        """Return all ACLs, sorted by principal, each with the sources that have adopted it."""
+        return await _security.list_acl_sources(self._operation())
 
     async def check_access(
         self,

@@ -156,20 +156,22 @@ async def list_tokens(operation: Operation) -> list[TokenInfo]:
     return [_token(token) for token in response.tokens]
 
 
-async def create_acls(operation: Operation, acls: Iterable[Acl]) -> list[Acl]:
+async def create_acls(operation: Operation, acls: Iterable[Acl], source: str) -> list[Acl]:
     """Add ACLs, and return those that are new."""
-    request = pb.CreateAclsRequest(acls=[_message(acl) for acl in acls])
+    request = pb.CreateAclsRequest(acls=[_message(acl) for acl in acls], source=source)
     if not request.acls:
         return []
     return [_acl(acl) for acl in (await operation.call(methods.CREATE_ACLS, request)).created]
 
 
 async def delete_acls(
-    operation: Operation, filters: Iterable[Acl | AclFilter], validate_only: bool
+    operation: Operation, filters: Iterable[Acl | AclFilter], source: str, validate_only: bool
 ) -> list[Acl]:
     """Delete the ACLs that match any of the filters, and return them."""
     request = pb.DeleteAclsRequest(
-        filters=[_filter(acl_filter) for acl_filter in filters], validate_only=validate_only
+        filters=[_filter(acl_filter) for acl_filter in filters],
+        source=source,
+        validate_only=validate_only,
     )
     return [_acl(acl) for acl in (await operation.call(methods.DELETE_ACLS, request)).deleted]
 
@@ -178,6 +180,15 @@ async def list_acls(operation: Operation, wanted: AclFilter | None) -> list[Acl]
     """Return the ACLs that match a filter."""
     request = pb.ListAclsRequest(filter=_filter(wanted or AclFilter()))
     return [_acl(acl) for acl in (await operation.call(methods.LIST_ACLS, request)).acls]
+
+
+async def list_acl_sources(operation: Operation) -> dict[Acl, set[str]]:
+    """Return all ACLs with the sources that have adopted them."""
+    response = await operation.call(methods.LIST_ACLS, pb.ListAclsRequest())
+    sources: dict[Acl, set[str]] = {_acl(acl): set() for acl in response.acls}
+    for grant in response.adopted_grants:
+        sources[_acl(grant.acl)].add(grant.source)
+    return sources
 
 
 async def check_access(

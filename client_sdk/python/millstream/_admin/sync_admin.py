@@ -140,6 +140,7 @@ class Admin:
     create_acls = blocking(AsyncAdmin.create_acls)
     delete_acls = blocking(AsyncAdmin.delete_acls)
     list_acls = blocking(AsyncAdmin.list_acls)
+    list_acl_sources = blocking(AsyncAdmin.list_acl_sources)
     check_access = blocking(AsyncAdmin.check_access)
     alter_quotas = blocking(AsyncAdmin.alter_quotas)
     list_quotas = blocking(AsyncAdmin.list_quotas)

@@ -969,6 +969,11 @@ class CreateAclsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ACLS_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    source: _builtins.str
+    """If set, this source also adopts the grants among `acls`, including those that exist. Denials are never adopted. Fails with
+    UNSUPPORTED below metadata version 18.
+    """
     @_builtins.property
     def acls(self) -> _containers.RepeatedCompositeFieldContainer[Global___Acl]:
         """The ACLs to add."""
@@ -977,10 +982,11 @@ class CreateAclsRequest(_message.Message):
         self,
         *,
         acls: _abc.Iterable[Global___Acl] | None = ...,
+        source: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1018,8 +1024,13 @@ class DeleteAclsRequest(_message.Message):
 
     FILTERS_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
     validate_only: _builtins.bool
     """Return the matching ACLs without deleting them."""
+    source: _builtins.str
+    """If set, only the grants that this source has adopted can match, and the source releases them. A released grant is deleted, and
+    returned, unless another source has adopted it too.
+    """
     @_builtins.property
     def filters(self) -> _containers.RepeatedCompositeFieldContainer[Global___Acl]:
         """The filters. An empty filter matches all ACLs."""
@@ -1029,10 +1040,11 @@ class DeleteAclsRequest(_message.Message):
         *,
         filters: _abc.Iterable[Global___Acl] | None = ...,
         validate_only: _builtins.bool = ...,
+        source: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["filters", b"filters", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filters", b"filters", "source", b"source", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1093,22 +1105,56 @@ class ListAclsResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ACLS_FIELD_NUMBER: _builtins.int
+    ADOPTED_GRANTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def acls(self) -> _containers.RepeatedCompositeFieldContainer[Global___Acl]:
         """The ACLs, sorted by principal."""
+
+    @_builtins.property
+    def adopted_grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___AdoptedGrant]:
+        """The sources that have adopted grants among `acls`, sorted by source."""
 
     def __init__(
         self,
         *,
         acls: _abc.Iterable[Global___Acl] | None = ...,
+        adopted_grants: _abc.Iterable[Global___AdoptedGrant] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "adopted_grants", b"adopted_grants"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListAclsResponse: _TypeAlias = ListAclsResponse  # noqa: Y015
+
+@_typing.final
+class AdoptedGrant(_message.Message):
+    """A grant that a source declares. It is deleted when its last source releases it. Deleting the ACL also removes it from its sources."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_FIELD_NUMBER: _builtins.int
+    ACL_FIELD_NUMBER: _builtins.int
+    source: _builtins.str
+    """The name of the declaration, such as the `source` in a file of `millstream cluster apply`."""
+    @_builtins.property
+    def acl(self) -> Global___Acl:
+        """An ACL with the permission ALLOW."""
+
+    def __init__(
+        self,
+        *,
+        source: _builtins.str = ...,
+        acl: Global___Acl | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acl", b"acl"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acl", b"acl", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AdoptedGrant: _TypeAlias = AdoptedGrant  # noqa: Y015
 
 @_typing.final
 class CheckAccessRequest(_message.Message):

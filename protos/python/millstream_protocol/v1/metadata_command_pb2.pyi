@@ -2134,6 +2134,8 @@ class ChangeSecurity(_message.Message):
     LOCAL_NAMES_FIELD_NUMBER: _builtins.int
     PROVIDER_ACCOUNTS_FIELD_NUMBER: _builtins.int
     REMOVED_PROVIDER_ACCOUNTS_FIELD_NUMBER: _builtins.int
+    ADOPTED_GRANTS_FIELD_NUMBER: _builtins.int
+    RELEASED_GRANTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScramCredentialRecord]:
         """Credentials to add or replace."""
@@ -2186,6 +2188,14 @@ class ChangeSecurity(_message.Message):
     def removed_provider_accounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names to unbind. This also removes their sessions."""
 
+    @_builtins.property
+    def adopted_grants(self) -> _containers.RepeatedCompositeFieldContainer[_security_service_pb2.AdoptedGrant]:
+        """Grants that a source adopts, if they exist after the command. Requires metadata version 18."""
+
+    @_builtins.property
+    def released_grants(self) -> _containers.RepeatedCompositeFieldContainer[_security_service_pb2.AdoptedGrant]:
+        """Grants that a source releases. A grant is removed with its last source. Requires metadata version 18."""
+
     def __init__(
         self,
         *,
@@ -2202,10 +2212,12 @@ class ChangeSecurity(_message.Message):
         local_names: _abc.Iterable[_builtins.str] | None = ...,
         provider_accounts: _abc.Iterable[_security_service_pb2.ProviderAccount] | None = ...,
         removed_provider_accounts: _abc.Iterable[_builtins.str] | None = ...,
+        adopted_grants: _abc.Iterable[_security_service_pb2.AdoptedGrant] | None = ...,
+        released_grants: _abc.Iterable[_security_service_pb2.AdoptedGrant] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "credentials", b"credentials", "local_names", b"local_names", "provider_accounts", b"provider_accounts", "provider_users", b"provider_users", "quotas", b"quotas", "removed_acls", b"removed_acls", "removed_credentials", b"removed_credentials", "removed_provider_accounts", b"removed_provider_accounts", "removed_provider_users", b"removed_provider_users", "removed_quotas", b"removed_quotas", "removed_token_ids", b"removed_token_ids", "tokens", b"tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "adopted_grants", b"adopted_grants", "credentials", b"credentials", "local_names", b"local_names", "provider_accounts", b"provider_accounts", "provider_users", b"provider_users", "quotas", b"quotas", "released_grants", b"released_grants", "removed_acls", b"removed_acls", "removed_credentials", b"removed_credentials", "removed_provider_accounts", b"removed_provider_accounts", "removed_provider_users", b"removed_provider_users", "removed_quotas", b"removed_quotas", "removed_token_ids", b"removed_token_ids", "tokens", b"tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

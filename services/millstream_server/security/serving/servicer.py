@@ -8,7 +8,7 @@ from typing import Any
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import security_records as records
-from millstream_metadata.security import acls
+from millstream_metadata.security import acls, adopted_grants
 from millstream_metadata.security.acl_index import allows
 from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, ClusterLogTopics
 from millstream_metadata.security.principals import NO_GROUPS, principal_text
@@ -31,7 +31,7 @@ from millstream_server.security.authorization.permissions import (
     all_permissions,
     allowed_permissions,
 )
-from millstream_server.security.serving import changes
+from millstream_server.security.serving import acl_changes, changes
 from millstream_server.security.serving.guard import Guard
 
 _NAMED_RESOURCES_MAX = 1_000
@@ -203,11 +203,12 @@ class SecurityServicer:
     ) -> pb.CreateAclsResponse:
         """Add ACLs."""
         wanted = changes.valid_acls(request)
-        existing = (await self.current_state()).acls
-        created = [records.acl_message(acl) for acl in wanted if acl not in existing]
-        if created:
-            await self.commit(ChangeSecurity(acls=created), caller)
-        return pb.CreateAclsResponse(created=created)
+        change = acl_changes.creation(await self.current_state(), wanted, request.source)
+        # A controller of the previous release would not check this.
+        adopted_grants.check_version(change, self._plane.image.metadata_version)
+        if change.ListFields():
+            await self.commit(change, caller)
+        return pb.CreateAclsResponse(created=change.acls)
 
     async def delete_acls(
         self, request: pb.DeleteAclsRequest, caller: Caller
@@ -217,15 +218,21 @@ class SecurityServicer:
         found = await asyncio.to_thread(
             changes.matching_acls, state, request.filters, self.log_topics
         )
-        deleted = list(map(records.acl_message, found))
-        if deleted and not request.validate_only:
-            await self.commit(ChangeSecurity(removed_acls=deleted), caller)
-        return pb.DeleteAclsResponse(deleted=deleted)
+        change, deleted = acl_changes.deletion(state, found, request.source)
+        if change.ListFields() and not request.validate_only:
+            await self.commit(change, caller)
+        return pb.DeleteAclsResponse(deleted=map(records.acl_message, deleted))
 
     async def list_acls(self, request: pb.ListAclsRequest, caller: Caller) -> pb.ListAclsResponse:
         """Return the ACLs that match a filter."""
-        found = changes.matching_acls(await self._newest_state(), [request.filter], self.log_topics)
-        return pb.ListAclsResponse(acls=map(records.acl_message, found))
+        state = await self._newest_state()
+        found = changes.matching_acls(state, [request.filter], self.log_topics)
+        listed_acls = set(found)
+        adopted = sorted(grant for grant in state.adopted_grants if grant.acl in listed_acls)
+        return pb.ListAclsResponse(
+            acls=map(records.acl_message, found),
+            adopted_grants=map(records.adopted_grant_message, adopted),
+        )
 
     async def check_access(
         self, request: pb.CheckAccessRequest, caller: Caller
@@ -336,8 +343,9 @@ def _altered_user(request: pb.AlterUserRequest, names: Names) -> dict[str, Any]:
     return {"user": clipped(request.name), "change": "set" if sets else "delete"}
 
 
-def _acl_texts(messages: Any) -> dict[str, Any]:
-    return {"acls": listed(" ".join(str(message).split()) or "all" for message in messages)}
+def _acl_texts(messages: Any, source: str) -> dict[str, Any]:
+    texts = listed(" ".join(str(message).split()) or "all" for message in messages)
+    return {"acls": texts, "acl_source": clipped(source)} if source else {"acls": texts}
 
 
 def _altered_quotas(request: pb.AlterQuotasRequest, names: Names) -> dict[str, Any]:
@@ -398,13 +406,13 @@ SECURITY_SERVICE = ServiceRows(
         "CreateAcls",
         SecurityServicer.create_acls,
         Operation.ALTER,
-        lambda request, _: _acl_texts(request.acls),
+        lambda request, _: _acl_texts(request.acls, request.source),
     ),
     _on_cluster(
         "DeleteAcls",
         SecurityServicer.delete_acls,
         Operation.ALTER,
-        lambda request, _: _acl_texts(request.filters),
+        lambda request, _: _acl_texts(request.filters, request.source),
     ),
     _on_cluster("ListAcls", SecurityServicer.list_acls, Operation.DESCRIBE),
     _on_cluster("CheckAccess", SecurityServicer.check_access, Operation.DESCRIBE),
