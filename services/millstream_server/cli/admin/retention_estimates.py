@@ -75,6 +75,9 @@ def _unsealing(admin: "Admin", topic: str, changes: Mapping[str, str | None]) ->
     policy = changes.get("cleanup.policy") or ""
     if "compact" not in policy:
         return ""
+    (info,) = admin.describe_topics([topic])
+    if "compact" in info.configs.get("cleanup.policy", ""):
+        return ""
     unknown = "any sealed records, which grow to their uncompressed size"
     try:
         (usage,) = admin.describe_topic_usage([topic]).topics
@@ -99,8 +102,8 @@ def _unsealing(admin: "Admin", topic: str, changes: Mapping[str, str | None]) ->
 
 def _amount_to_delete(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
     """Describe what retention deletes after a change of a topic's settings. The result is empty if
-    the change does not lower the retention. A failed estimate must not prevent the change, which
-    may be needed to free a full disk."""
+    the change does not lower the retention. A failed estimate needs a confirmation, but is no
+    error, because the change may be needed to free a full disk."""
     from millstream import MillstreamError
 
     if _RETENTION_KEYS.isdisjoint(changes):

@@ -70,6 +70,8 @@ class Invocation:
     )
     timeout_s: float = DEFAULT_TIMEOUT_S
     assume_yes: bool = False
+    # What to do if a question cannot be asked.
+    how_to_confirm: str = "pass --yes to confirm"
     dry_run: bool = False
     # The environment variable of each property that has its value from one.
     variables: Mapping[str, str] = field(default_factory=dict)
@@ -160,11 +162,15 @@ class Invocation:
 
     def confirm(self, question: str) -> None:
         """Ask the user for confirmation, unless --yes is set. Raises CommandError if the user
-        declines or stdin is not a terminal."""
+        declines or stdin is not a terminal.
+
+        Callers never check for a terminal themselves, so that a script gets the same protection as
+        a person.
+        """
         if self.assume_yes:
             return
-        if not sys.stdin.isatty():
-            raise CommandError(f"{question} Cannot ask without a terminal: pass --yes to confirm")
+        if sys.stdin is None or not sys.stdin.isatty():
+            raise CommandError(f"{question} Cannot ask without a terminal: {self.how_to_confirm}")
         if not typer.confirm(visible_lines(question), err=True):
             raise CommandError("nothing was changed")
 

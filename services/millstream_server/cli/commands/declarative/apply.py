@@ -1,8 +1,8 @@
 """``millstream cluster apply``: makes a cluster have everything that a file declares."""
 
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -17,19 +17,11 @@ from millstream_server.cli.commands.parsers.affected_policies import warn_about_
 from millstream_server.cli.commands.policies import approval
 from millstream_server.cli.commands.policies import reports as policy_reports
 from millstream_server.cli.commands.policies.time_limits import CHANGE_S, FILE_PREVIEWS_S, limit_s
-from millstream_server.cli.commands.security import acl_output
-from millstream_server.cli.commands.security.resources import USER_PREFIX
-from millstream_server.cli.commands.security.users import (
-    check_lockout,
-    check_password_name,
-    obtain_password,
-    warn_if_unknown,
-)
+from millstream_server.cli.commands.security.users import check_password_name, obtain_password
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.security.serving.limits import ACLS_PER_REQUEST_MAX
 
 if TYPE_CHECKING:
-    from millstream import Acl, Admin, Policy, PolicyEffect
+    from millstream import Admin, Policy
 
 _PAUSE_S = 2.0
 
@@ -37,14 +29,22 @@ _PAUSE_S = 2.0
 def apply(
     invocation: Invocation,
     path: Annotated[str, typer.Argument(metavar="FILE", help="A YAML or JSON file.")],
+    how_to_confirm: Annotated[
+        str,
+        typer.Option(
+            metavar="TEXT", help="The advice that replaces --yes in the Helm chart.", hidden=True
+        ),
+    ] = Invocation.how_to_confirm,
 ) -> None:
     """Apply a file of topics, users, ACLs, parsers, policies, alerts and dashboards.
 
-    You can run the command repeatedly. It removes no topic, setting, user, ACL, parser or policy
-    that the file omits. It waits for up to `--timeout` for a cluster that is still starting. In a
-    terminal, it asks before a lower retention deletes records, a parser changes the lines that a
-    policy matches, or a policy drops errors or most lines of a topic. For example:
+    You can run the command repeatedly. It removes no topic, setting, user, denial, parser or policy
+    that the file omits. It waits for up to `--timeout` for a cluster that is still starting. Before
+    it changes anything, it asks if a grant would be revoked, a topic would lose or unseal records
+    or move its keys, a parser would change the lines that a policy matches, or a policy would drop
+    errors or most lines of a topic. An unchanged file needs no confirmation. For example:
 
+        source: shop
         topics:
         - name: otlp-logs
           partitions: 6
@@ -66,6 +66,10 @@ def apply(
           topics: '@logs'
           mask: [email, bearer-token]
 
+    A file with a `source` adopts the grants that it lists, and revokes those that it later omits,
+    unless another source has adopted them too. Give each file its own `source`. The command also
+    lists the other ACLs of the file's users.
+
     A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
     `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
     to the file. A parser can also have `topics`, `timeLayout`, `timezone` and a mapping `levels`,
@@ -80,13 +84,15 @@ def apply(
     deletes the rules that the file now omits, and `adopt: true` makes you the owner of its rules.
     The key `dashboards` is that of `millstream dashboard apply`.
     """
+    from millstream_server.cli.commands.declarative import access
     from millstream_server.cli.commands.declarative.declaration import parse_declaration
     from millstream_server.cli.commands.declarative.topics import (
         apply_topics,
-        confirm_topics,
         plan_topics,
+        topic_risks,
     )
 
+    invocation = replace(invocation, how_to_confirm=how_to_confirm)
     file = Path(path).absolute()
     declaration = parse_declaration(file.read_bytes(), path)
     acls = declaration.expanded_acls()
@@ -118,15 +124,22 @@ def apply(
         apply_dashboards = partial(admin.apply_dashboards, dashboards)
         if dashboards:
             _when_ready(invocation, deadline_s, lambda: apply_dashboards(validate_only=True))
+        acl_plan = access.plan_acls(invocation, admin, acls, list(passwords), declaration.source)
+        risks: list[str] = []
         if policies:
             planned = _when_ready(
                 invocation, deadline_s, lambda: admin.apply_policies(policies, validate_only=True)
             )
-            _confirm_policies(invocation, admin, policies, planned.actions, bool(parsers))
+            risks += _preview_policies(invocation, admin, policies, planned.actions, bool(parsers))
         if parsers:
             effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))
-            _confirm_policy_effects(invocation, effects)
-        confirm_topics(invocation, changes)
+            warn_about_policies(invocation.output, effects)
+            risks += [f"policy {each.policy}: the parsers may change its lines" for each in effects]
+        if not invocation.dry_run:
+            risks += topic_risks(invocation, changes) + access.access_risks(acl_plan)
+            # One question names every risk, because --yes confirms them all.
+            if risks:
+                invocation.confirm("\n".join((*risks, "Apply the file?")))
         changed_parsers = []
         # Policies and alert rules may need the fields of the parsers.
         if parsers:
@@ -148,18 +161,14 @@ def apply(
         )
         policy_reports.warn(invocation.output, warnings)
         if acls or passwords:
-            _when_ready(
-                invocation, deadline_s, lambda: _apply_access(invocation, admin, acls, passwords)
-            )
-        for principal in sorted({acl.principal for acl in acls}):
-            name = principal.removeprefix(USER_PREFIX)
-            if principal.startswith(USER_PREFIX) and name not in passwords:
-                warn_if_unknown(invocation.output, admin, name)
+            access.apply_access(invocation, admin, acl_plan, acls, passwords)
         if has_alerts:
             note_changes(invocation, apply_alerts(validate_only=invocation.dry_run))
         if dashboards:
             applied = apply_dashboards(validate_only=invocation.dry_run)
             dashboard_commands.note_changes(invocation, applied)
+        # This comes last, because the caller may lose its own permissions.
+        access.release_grants(invocation, admin, acl_plan)
 
 
 def _when_ready[T](invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:
@@ -182,14 +191,14 @@ def _when_ready[T](invocation: Invocation, deadline_s: float, step: Callable[[],
         time.sleep(_PAUSE_S)
 
 
-def _confirm_policies(
+def _preview_policies(
     invocation: Invocation,
     admin: "Admin",
     policies: Sequence["Policy"],
     actions: Mapping[str, str],
     has_parsers: bool,
-) -> None:
-    """Preview the new and changed policies, and ask unless a script runs the command."""
+) -> list[str]:
+    """Preview the new and changed policies, and return a line for each that needs confirmation."""
     changed = [policy for policy in policies if actions[policy.name] != "unchanged"]
     deadline_s = time.monotonic() + FILE_PREVIEWS_S
     risky = []
@@ -199,65 +208,4 @@ def _confirm_policies(
             risky.append(policy.name)
     if changed and has_parsers:
         invocation.output.note("The previews use the stored parsers, not those of the file.")
-    if _has_terminal():
-        approval.confirm(invocation, risky)
-
-
-def _has_terminal() -> bool:
-    return all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
-
-
-def _confirm_policy_effects(invocation: Invocation, effects: Sequence["PolicyEffect"]) -> None:
-    """Show how the parsers change what policies match, and ask unless a script runs the command."""
-    warn_about_policies(invocation.output, effects)
-    if effects and _has_terminal() and not invocation.dry_run:
-        invocation.confirm("Store the parsers?")
-
-
-def _apply_access(
-    invocation: Invocation, admin: "Admin", acls: Sequence["Acl"], passwords: Mapping[str, str]
-) -> None:
-    output = invocation.output
-    principals = {acl.principal for acl in acls} | {USER_PREFIX + name for name in passwords}
-    existing = [acl for acl in admin.list_acls() if acl.principal in principals]
-    missing = [acl for acl in acls if acl not in existing]
-    # A new user must not be able to log in before its denials exist. The grants come last, so that
-    # they do not reach a user of single sign-on, whose name the cluster rejects.
-    _add_acls(invocation, admin, [acl for acl in missing if acl.permission == "DENY"])
-    _apply_passwords(invocation, admin, passwords)
-    _add_acls(invocation, admin, [acl for acl in missing if acl.permission != "DENY"])
-    if undeclared := [acl for acl in existing if acl not in acls]:
-        output.note(
-            "warning: these ACLs are not declared, and apply until you run `millstream acl delete`:"
-            f"{acl_output.acl_lines(undeclared)}"
-        )
-    acl_output.warn_of_mistakes(output, acls)
-    acl_output.warn_if_unenforced(output, admin.describe_caller().authorization_mode)
-
-
-def _add_acls(invocation: Invocation, admin: "Admin", acls: Sequence["Acl"]) -> None:
-    if not acls:
-        return
-    if not invocation.dry_run:
-        for start in range(0, len(acls), ACLS_PER_REQUEST_MAX):
-            admin.create_acls(acls[start : start + ACLS_PER_REQUEST_MAX])
-    verb = "would add" if invocation.dry_run else "added"
-    invocation.output.note(f"{verb} these ACLs:{acl_output.acl_lines(acls)}")
-
-
-def _apply_passwords(invocation: Invocation, admin: "Admin", passwords: Mapping[str, str]) -> None:
-    for name in passwords:
-        check_lockout(invocation, admin, name)
-    if invocation.dry_run:
-        existing = {user.name for user in admin.list_users()}
-        for name in passwords:
-            state = "exists; a dry run cannot check whether its password would change"
-            invocation.output.note(
-                f"user {name} {state if name in existing else 'could be created'}"
-            )
-        return
-    for name, password in passwords.items():
-        if admin.alter_user(name, password=password):
-            invocation.output.note(f"user {name} created")
-        else:
-            invocation.output.note(f"user {name} has the declared password")
+    return [f"policy {name}: the lines that it drops are lost" for name in risky]

@@ -10,7 +10,9 @@ from msgspec import Meta, field
 from millstream import Acl, Parser, Policy, TopicInfo
 from millstream.shared.units import without_unit
 from millstream_metadata.security.acls import normalized_host
+from millstream_metadata.security.principals import check_text
 from millstream_metadata.security_records import ITEMS_MAX
+from millstream_protocol.errors import ServiceError
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.commands.alerts.rule_file import RuleFile
 from millstream_server.cli.commands.dashboards.dashboard_file import DeclaredDashboard
@@ -184,8 +186,10 @@ class DeclaredAlerts(RuleFile, frozen=True):
 
 
 class Declaration(YamlMapping, frozen=True):
-    """The topics, users, ACLs, parsers, policies, alerts and dashboards of a cluster."""
+    """The topics, users, ACLs, parsers, policies, alerts and dashboards of a cluster. ``source``
+    is the name under which the file adopts its grants."""
 
+    source: str = ""
     topics: tuple[DeclaredTopic, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
     acls: tuple[DeclaredAcls, ...] = ()
@@ -212,6 +216,10 @@ def parse_declaration(content: bytes, source: str) -> Declaration:
         for name, count in Counter(entry.name for entry in entries).items():
             if count > 1:
                 raise UsageError(f"{source} declares the {kind} {name} {count} times")
+    try:
+        check_text("the source", declaration.source)
+    except ServiceError as error:
+        raise UsageError(f"{source}: {error.message}") from None
     _check_compacted_topics(declaration, source)
     return declaration
 

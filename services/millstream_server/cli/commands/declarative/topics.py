@@ -11,7 +11,7 @@ from millstream_server.cli.admin.documents import document
 from millstream_server.cli.admin.retention_estimates import Effects, effects_of
 from millstream_server.cli.commands.declarative.declaration import DeclaredTopic
 from millstream_server.cli.commands.topics.config import (
-    confirm_effects,
+    announce_risks,
     note_change,
     note_ineffective,
 )
@@ -108,10 +108,13 @@ def _awaited_node_ids(admin: Admin, factor: int) -> list[int]:
     return sorted({voter.node_id for voter in voters if not voter.connected} - broker_ids)
 
 
-def confirm_topics(invocation: Invocation, changes: Sequence[TopicChange]) -> None:
-    """Ask once for all records that the changes delete. Raises CommandError."""
-    if not invocation.dry_run:
-        confirm_effects(invocation, {change.declared.name: change.effects for change in changes})
+def topic_risks(invocation: Invocation, changes: Sequence[TopicChange]) -> list[str]:
+    """Return the lines of ``announce_risks`` for all topics."""
+    return [
+        risk
+        for change in changes
+        for risk in announce_risks(invocation, change.declared.name, change.effects)
+    ]
 
 
 def apply_topics(invocation: Invocation, admin: Admin, changes: Sequence[TopicChange]) -> None:

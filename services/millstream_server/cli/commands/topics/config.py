@@ -1,6 +1,5 @@
 """``millstream topic describe-config`` and ``alter-config``: show and change topic settings."""
 
-import sys
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -56,8 +55,8 @@ def alter_config(
 
     The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
     retention, the command estimates how much it deletes. If it makes a sealed topic compacted, the
-    command estimates how much the topic grows. In a terminal, it asks before it deletes or unseals
-    records, or changes the hash of the keys. Use `--dry-run` to see only the estimates.
+    command estimates how much the topic grows. It asks before it deletes or unseals records, or
+    changes the hash of the keys. Use `--dry-run` to see only the estimates.
     """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
@@ -68,37 +67,21 @@ def alter_config(
         changes = {**wanted, **dict.fromkeys(delete or ())}
         effects = effects_of(admin, topic, changes)
         if not invocation.dry_run:
-            confirm_effects(invocation, {topic: effects})
+            if risks := announce_risks(invocation, topic, effects):
+                invocation.confirm("\n".join((*risks, "Change the settings?")))
             gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=False)
         note_change(invocation, topic, changes, effects)
         note_ineffective(invocation, admin, described, wanted)
 
 
-def confirm_effects(invocation: Invocation, by_topic: Mapping[str, Effects]) -> None:
-    """Ask before records are deleted or unsealed, or keys move, unless a script runs the command.
-    Raises CommandError if the user declines."""
-    for topic, effects in by_topic.items():
-        _warn_of_missing_units(invocation, topic, effects)
-    growth = "".join(
-        f"{topic}: {effects.unsealing}\n"
-        for topic, effects in by_topic.items()
-        if effects.unsealing
-    )
-    losses = "".join(
-        f"{topic}: retention would delete {effects.deleted_amount}\n"
-        for topic, effects in by_topic.items()
-        if effects.deleted_amount not in ("", NOTHING) or effects.missing_units
-    )
-    moves = "".join(
-        f"{topic}: {effects.moved_keys}\n"
-        for topic, effects in by_topic.items()
-        if effects.moved_keys
-    )
-    is_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
-    if (growth or losses or moves) and is_terminal:
-        verb = "delete" if losses else "unseal"
-        outcome = f"{verb} these records" if growth or losses else "move the keys"
-        invocation.confirm(f"{moves}{growth}{losses}Change the settings, and {outcome}?")
+def announce_risks(invocation: Invocation, topic: str, effects: Effects) -> list[str]:
+    """Warn of missing units before a change, and return a line for each effect that needs a
+    confirmation: keys that move, and records that are unsealed or deleted."""
+    _warn_of_missing_units(invocation, topic, effects)
+    risks = [effects.moved_keys, effects.unsealing]
+    if effects.deleted_amount not in ("", NOTHING) or effects.missing_units:
+        risks.append(f"retention would delete {effects.deleted_amount}")
+    return [f"{topic}: {risk}" for risk in risks if risk]
 
 
 def _warn_of_missing_units(invocation: Invocation, topic: str, effects: Effects) -> None:

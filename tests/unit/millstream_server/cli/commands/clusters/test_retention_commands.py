@@ -166,7 +166,7 @@ def test_lowering_the_retention_of_a_topic_says_how_much_it_deletes(operator):
         assert "will delete nothing (all records" in operator.run(f"{alter} -d retention.ms")
         printed = operator.run(f"{alter} -s retention.ms=1000 --dry-run")
         assert "would delete about 10 records (5.0 MB)" in printed
-        printed = operator.run(f"{alter} -s retention.bytes=2000000")
+        printed = operator.run(f"{alter} -s retention.bytes=2000000 --yes")
         assert "will delete about 6 records (3.0 MB)" in printed
         wait_until(lambda: operator.start_offset() == 6, "the deletion")
 
@@ -174,28 +174,32 @@ def test_lowering_the_retention_of_a_topic_says_how_much_it_deletes(operator):
 @pytest.mark.parametrize(
     "command", ["topic alter-config logs -s retention.ms={value}", "cluster apply {file}"]
 )
-def test_a_terminal_is_asked_before_records_are_deleted(operator, tmp_path, monkeypatch, command):
-    def change(value, answer="", options="", exit_code=0, is_piped=False):
+def test_deleting_records_needs_a_confirmation(operator, tmp_path, monkeypatch, command):
+    def change(value, answer="", options="", exit_code=0):
         file = tmp_path / "declaration"
         file.write_text(f"topics: [{{name: logs, settings: {{retention.ms: {value}}}}}]")
         monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
-        monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
-        monkeypatch.setattr(sys.stdout, "isatty", lambda: not is_piped)
+        monkeypatch.setattr(sys.stdin, "isatty", lambda: bool(answer))
         printed = operator.run(f"{command.format(value=value, file=file)} {options}", exit_code)
         assert ("[y/N]" in printed) == bool(answer)
         return printed
 
     with operator.started():
-        for consent in ({"answer": "y\n"}, {"options": "--yes"}, {"is_piped": True}):
+        for consent in ({"answer": "y\n"}, {"options": "--yes"}):
             operator.write()
             change(DAY_MS)
             operator.write()
             operator.cluster.advance(1)
             change(90, options="--dry-run")
             assert "logs: retention would delete about" in change(90, "n\n", exit_code=1)
+            printed = change(90, options="-q", exit_code=1)
+            assert "logs: retention would delete about" in printed
+            assert "pass --yes" in printed
             assert operator.described() == DAY_MS
             change(90, **consent)
             assert operator.described() == 90
+            operator.write()
+            change(90)  # It is unchanged.
         assert "warning" not in change("30s", options="--dry-run")
         change("90d")
         assert operator.described() == 90 * DAY_MS
@@ -211,10 +215,10 @@ def test_a_tiny_limit_without_a_unit_gets_a_warning_and_a_question(operator, mon
         with monkeypatch.context() as terminal:
             terminal.setattr(sys, "stdin", io.StringIO("n\n"))
             terminal.setattr(sys.stdin, "isatty", lambda: True)
-            terminal.setattr(sys.stdout, "isatty", lambda: True)
             assert "retention.ms=30d" in operator.run(f"{alter} retention.ms=30", exit_code=1)
+        assert "pass --yes" in operator.run(f"{alter} retention.ms=30", exit_code=1)
         assert operator.described() != 30
-        assert "retention.ms=30d" in operator.run(f"{alter} retention.ms=30 -q")
+        assert "retention.ms=30d" in operator.run(f"{alter} retention.ms=30 -q --yes")
         assert operator.described() == 30
 
 
@@ -224,7 +228,6 @@ def test_a_terminal_is_asked_before_compaction_unseals_a_topic(operator, tmp_pat
     alter = "topic alter-config logs -s cleanup.policy=compact,delete -s retention.bytes=1000000"
     monkeypatch.setattr(sys, "stdin", io.StringIO("n\nn\ny\n"))
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
-    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     with operator.started(**SEAL_AT_ONCE):
         operator.admin.create_topics([NewTopic("logs", 1)])
         assert "unseals" not in operator.run(f"{alter} --dry-run")
@@ -233,13 +236,28 @@ def test_a_terminal_is_asked_before_compaction_unseals_a_topic(operator, tmp_pat
         printed = operator.run(f"{alter} --dry-run")
         assert "to about 2.0 MB; after up to 30 minutes, any retention.bytes deletes" in printed
         assert "delete nothing" not in printed
-        assert "unseal these records? [y/N]" in operator.run(alter, exit_code=1)
+        assert "Change the settings? [y/N]" in operator.run(alter, exit_code=1)
         printed = operator.run(f"cluster apply {file}", exit_code=1)
         assert "logs: compaction unseals" in printed
         assert "retention.bytes" not in printed
         assert "compact" not in operator.run("topic describe logs")
         operator.run(alter)
         assert "compact" in operator.run("topic describe logs")
+        assert "unseals" not in operator.run(f"{alter} --dry-run")
+
+
+def test_a_script_must_confirm_that_keys_move(operator, tmp_path):
+    file = tmp_path / "declaration"
+    file.write_text("topics: [{name: logs, settings: {key.partitioner: crc32}}]")
+    with operator.started():
+        operator.admin.create_topics([NewTopic("logs", 2)])
+        for command in (
+            "topic alter-config logs -s key.partitioner=crc32",
+            f"cluster apply {file}",
+        ):
+            assert "most keys to other partitions" in operator.run(command, exit_code=1)
+        operator.run(f"cluster apply {file} --yes")
+        operator.run(f"cluster apply {file}")
 
 
 def test_health_mentions_deletions_by_the_disk_limit_without_a_warning(operator):

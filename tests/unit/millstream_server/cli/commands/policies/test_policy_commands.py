@@ -402,7 +402,7 @@ def test_cluster_apply_stores_policies_before_topics(run, admin, tmp_path):
         "- {name: b, topics: ['@logs'], where: level=info, sample: 10%}\n"
     )
     assert "would create policy a" in run(f"apply {file} --dry-run", group="cluster")
-    printed = run(f"apply {file}", group="cluster")
+    printed = run(f"apply {file} --yes", group="cluster")
     assert printed.index("policy b created") < printed.index("declared created")
     assert "policy a unchanged" in run(f"apply {file}", group="cluster")
     assert [info.policy for info in admin.list_policies()] == [
@@ -424,9 +424,9 @@ def risky_file(admin, tmp_path):
     return file
 
 
-def test_cluster_apply_warns_about_changed_policies_and_a_script_continues(run, risky_file):
-    for options in ("--dry-run", ""):
-        printed = run(f"apply {risky_file} {options}", group="cluster")
+def test_a_script_must_confirm_a_changed_risky_policy_of_a_file(run, risky_file):
+    for options in ("--dry-run", "", "--yes"):
+        printed = run(f"apply {risky_file} {options}", group="cluster", succeeds=bool(options))
         assert "`oops` would drop most lines of `logs.shop`: 4 of 4." in printed
         assert "`secrets` will no longer mask: `jwt`." in printed
         assert "Did you mean `level`?" in printed
@@ -434,21 +434,21 @@ def test_cluster_apply_warns_about_changed_policies_and_a_script_continues(run, 
     assert "warning" not in run(f"apply {risky_file}", group="cluster")
 
 
-def test_cluster_apply_asks_about_risky_policies_in_a_terminal(run, admin, risky_file, monkeypatch):
-    monkeypatch.setattr("sys.stdout", Terminal())
+def test_cluster_apply_asks_about_risky_policies_in_a_terminal(run, admin, risky_file):
     printed = run(f"apply {risky_file}", group="cluster", typed="n\n", succeeds=False)
-    assert "Apply the policies oops" in printed
+    assert "policy oops: the lines that it drops are lost" in printed
     assert [info.policy.mask for info in admin.list_policies()] == [("email", "jwt")]
     assert "policy oops created" in run(f"apply {risky_file} --yes", group="cluster", typed="")
 
 
 @pytest.mark.parametrize("is_slow", [False, True])
-def test_cluster_apply_continues_without_a_preview(run, risky_file, monkeypatch, is_slow):
+def test_cluster_apply_asks_about_a_drop_without_a_preview(run, risky_file, monkeypatch, is_slow):
     if is_slow:
         monkeypatch.setattr("millstream_server.cli.commands.declarative.apply.FILE_PREVIEWS_S", 0)
     else:
         fail_searches(monkeypatch)
-    printed = run(f"apply {risky_file} --timeout 600", group="cluster")
+    assert "pass --yes" in run(f"apply {risky_file} --timeout 600", group="cluster", succeeds=False)
+    printed = run(f"apply {risky_file} --timeout 600 --yes", group="cluster")
     assert "`oops` could not be tested" in printed
     assert "policy oops created" in printed
 
@@ -482,6 +482,10 @@ def test_cluster_apply_shows_how_a_parser_affects_a_policy(run, admin, address, 
     file.write_text(f"parsers: [{{name: p, topics: {topic}, pattern: '<order>|<message>'}}]")
     printed = run(f"apply {file} --dry-run", group="cluster")
     assert "the policy `orders` would newly act on 1 of the newest 2 lines" in printed
+    assert "pass --yes" in run(f"apply {file}", group="cluster", succeeds=False)
+    assert "p" not in [info.name for info in admin.list_parsers()]
+    run(f"apply {file} --yes", group="cluster")
+    assert "parser p unchanged" in run(f"apply {file}", group="cluster")
 
 
 def test_a_preview_does_not_count_the_lines_that_a_mention_spares(address, admin, topic):
