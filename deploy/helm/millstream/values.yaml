@@ -148,7 +148,7 @@ auth:
     # The name of a Secret whose key `ca.crt` holds the provider's private CA.
     caSecret: ""
 
-# A Job creates and updates these with `millstream cluster apply` at each installation and upgrade. Removing an entry deletes nothing.
+# A Job creates and updates these with `millstream cluster apply` at each installation and upgrade. Removing a grant revokes it, and removing another entry deletes nothing.
 provisioning:
   # Each has a name, and optionally partitions, replicationFactor and settings, such as `retention.ms: 1d`.
   topics: []
@@ -175,6 +175,9 @@ provisioning:
     rules: []
     # Delete the rules that the chart created and that the values now omit.
     prune: false
+  # The Job fails and changes nothing if it would delete records, drop important lines or revoke grants. Its log then gives the reason,
+  # and a code for this value. A code confirms one upgrade with the same entries, whose Job always runs as a hook.
+  confirm: ""
   # Run the Job as a hook, so that Helm waits for it and reports its failure. With --wait, hooks start only when all pods are ready,
   # so set this to false if a parent chart's pods need the topics to become ready. The Job then also runs after a rollback.
   hook: true

@@ -16,6 +16,7 @@ TLS = "tls.enabled=true,tls.existingSecret=keys"
 AUTH = f"{TLS},auth.enabled=true,auth.adminTokenSecret=admin"
 AUDITED = f"{AUTH},auth.authentication=optional,auth.authorization=audit"
 EXTERNAL = "external.enabled=true,external.loadBalancer.domain=example.com"
+TOPIC = "provisioning.topics[0].name=logs"
 RETENTION = r"settings.log\.retention\.ms"
 DEFAULT_MS = NodeConfig.model_fields["log_retention_ms"].default
 
@@ -30,6 +31,7 @@ RESOURCES = {
         "serviceaccounts": "ServiceAccount",
     },
     "/apis/apps/v1": {"statefulsets": "StatefulSet"},
+    "/apis/batch/v1": {"jobs": "Job"},
     "/apis/policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
     "/apis/networking.k8s.io/v1": {"networkpolicies": "NetworkPolicy"},
 }
@@ -89,6 +91,7 @@ def upgrade(tmp_path, monkeypatch):
             for pod in workload.pods()
             for claim in workload.claims
         ]
+        served.clear()
         served.update(responses([item for item in installed if item["kind"] != deleted_kind]))
         options = (
             "--is-upgrade",
@@ -238,3 +241,45 @@ def test_only_a_new_statefulset_gets_the_policy_parallel(upgrade):
     parallel = upgrade("shape=separate,podManagementPolicy=Parallel", "shape=separate")
     assert all(policies(parallel).values())
     assert all(policies(upgrade("shape=separate", "shape=separate", release="new")).values())
+
+
+def provisioning(objects):
+    """Return the Job that applies the declaration, its last argument, and the declaration."""
+    found = {
+        item["kind"]: item
+        for item in objects
+        if item["metadata"]["name"].startswith("millstream-provisioning")
+    }
+    [container] = found["Job"]["spec"]["template"]["spec"]["containers"]
+    [argument] = [word for word in container["args"] if word == "--yes" or "confirm" in word]
+    return found["Job"], argument, json.loads(found["ConfigMap"]["data"]["declaration.json"])
+
+
+def confirmation(objects):
+    """Return the value that the Job's error names, or None if the Job has a confirmation."""
+    argument = provisioning(objects)[1]
+    return None if argument == "--yes" else argument.partition(" --set ")[2]
+
+
+def test_a_value_confirms_exactly_one_upgrade(upgrade):
+    confirmed = f"{TOPIC},{confirmation(upgrade('', TOPIC))}"
+    assert confirmation(upgrade(TOPIC, confirmed)) is None
+    assert confirmation(upgrade(TOPIC, f"{confirmed},provisioning.topics[0].partitions=2"))
+    next_value = confirmation(upgrade(confirmed, confirmed))
+    assert next_value
+    assert confirmation(upgrade(confirmed, f"{TOPIC},{next_value}")) is None
+
+
+def test_a_rollback_never_runs_a_confirmed_job(upgrade):
+    values = f"{TOPIC},provisioning.hook=false"
+    job, *_ = provisioning(upgrade(values, f"{values},{confirmation(upgrade('', values))}"))
+    assert job["metadata"]["annotations"]["helm.sh/hook"] == "post-install,post-upgrade"
+
+
+def test_the_job_revokes_the_grants_of_the_last_removed_entry(upgrade):
+    entry = "provisioning.acls[0]"
+    granted = f"{AUTH},{entry}.user=ann,{entry}.operations={{describe}},{entry}.cluster=true"
+    removed = upgrade(granted, AUTH)
+    assert provisioning(removed)[2] == {"source": "helm", "topics": [], "users": [], "acls": []}
+    assert confirmation(upgrade(AUTH, f"{AUTH},{confirmation(removed)}")) is None
+    assert "provisioning" not in json.dumps([each["metadata"] for each in upgrade(AUTH, AUTH)])

@@ -1,14 +1,20 @@
-{{/* The file for `millstream cluster apply`, as JSON. Empty if the values declare nothing. */}}
+{{/* The file for `millstream cluster apply`, as JSON. Empty if there is nothing to apply. */}}
 {{- define "millstream.declaration" -}}
 {{- /* With --reuse-values, a release of an older chart lacks this value. */ -}}
 {{- with .Values.provisioning -}}
   {{- $hasAlerts := or (.alerts).rules (.alerts).destinations (.alerts).prune -}}
-  {{- if or .topics .users .acls .parsers .policies $hasAlerts -}}
+  {{- /* The upgrade that removes the last entries must revoke their grants, and so must its confirmed repetition. */ -}}
+  {{- $installed := include "millstream.installedProvisioning" $ | fromJson -}}
+  {{- $mayRevoke := and $.Values.auth.enabled (or $installed.hasAcls .confirm) -}}
+  {{- if or .topics .users .acls .parsers .policies $hasAlerts $mayRevoke -}}
     {{- $users := list -}}
     {{- range $index, $user := .users -}}
       {{- $users = append $users (dict "name" .name "passwordFile" (printf "password-%d" $index)) -}}
     {{- end -}}
     {{- $declaration := dict "topics" (.topics | default list) "users" $users "acls" (.acls | default list) -}}
+    {{- if $.Values.auth.enabled -}}
+      {{- $_ := set $declaration "source" "helm" -}}
+    {{- end -}}
     {{- with .parsers -}}
       {{- $_ := set $declaration "parsers" . -}}
     {{- end -}}
@@ -36,6 +42,17 @@
     {{- toPrettyJson $declaration -}}
   {{- end -}}
 {{- end -}}
+{{- end -}}
+
+{{/*
+The provisioning of the installed release, as a JSON object.
+  hasAcls   whether it declares ACLs
+  usedCode  the last value of provisioning.confirm that confirmed an upgrade
+*/}}
+{{- define "millstream.installedProvisioning" -}}
+{{- $found := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-provisioning" (include "millstream.fullname" .)) -}}
+{{- $acls := (dig "data" "declaration.json" "{}" $found | fromJson).acls -}}
+{{- dict "hasAcls" (not (empty $acls)) "usedCode" (dig "metadata" "annotations" "millstream/used-confirmation" "" $found) | toJson -}}
 {{- end -}}
 
 {{/* Not empty if the Job logs in with the admin token. */}}

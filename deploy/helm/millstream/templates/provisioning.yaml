@@ -4,13 +4,20 @@
 {{- $name := printf "%s-provisioning" $prefix }}
 {{- $component := dict "app.kubernetes.io/component" "provisioning" }}
 {{- $folder := "/etc/millstream/provisioning" }}
-{{- $isHook := dig "hook" true $values.provisioning }}
+{{- /* A code confirms one declaration. It also depends on the last used code, so a value that stays in the release confirms nothing more. */}}
+{{- $usedCode := (include "millstream.installedProvisioning" $ | fromJson).usedCode }}
+{{- $code := printf "apply-%s" (print $usedCode $declaration | sha256sum | trunc 8) }}
+{{- $isConfirmed := eq $code (dig "confirm" "" $values.provisioning) }}
+{{- /* A confirmed Job is always a hook, because a rollback would run it again. */}}
+{{- $isHook := or $isConfirmed (dig "hook" true $values.provisioning) }}
 {{- $ownSecret := $values.tls.existingSecret }}
 {{- $hasCertificate := or (not $ownSecret) (eq (get (include "millstream.authModes" $ | fromJson) "tls.clientAuth") "required") }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "millstream.metadata" (list $ $name $component) | nindent 2 }}
+  annotations:
+    millstream/used-confirmation: {{ $isConfirmed | ternary $code $usedCode | quote }}
 data:
   declaration.json: |
     {{- $declaration | nindent 4 }}
@@ -21,9 +28,10 @@ metadata:
   {{- if $isHook }}
   {{- include "millstream.metadata" (list $ $name $component) | nindent 2 }}
   annotations:
-    {{- /* It does not run after a rollback, because an earlier, shorter retention would delete records. */}}
+    {{- /* It does not run after a rollback, which must work even if the earlier declaration now needs a confirmation. */}}
     helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation
+    helm.sh/hook-output-log-policy: hook-failed
   {{- else }}
   {{- /* Kubernetes can neither change a Job nor run it again, so each revision needs a new name. */}}
   {{- $revision := print $.Release.Revision (include "millstream.checksumWithoutStorage" $) | sha256sum | trunc 8 }}
@@ -47,6 +55,11 @@ spec:
             - {{ $folder }}/declaration.json
             - --bootstrap-servers={{ $prefix }}.{{ $.Release.Namespace }}.svc:9092
             - --timeout=5m
+            {{- if $isConfirmed }}
+            - --yes
+            {{- else }}
+            - --how-to-confirm=to confirm, repeat this upgrade with --set provisioning.confirm={{ $code }}
+            {{- end }}
             {{- if $values.tls.enabled }}
             - -Xsecurity.protocol=SSL
             - -Xssl.ca.location={{ $folder }}/ca.crt
