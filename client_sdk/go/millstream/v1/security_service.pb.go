@@ -1885,7 +1885,10 @@ func (x *Acl) GetPermission() AclPermission {
 type CreateAclsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ACLs to add.
-	Acls          []*Acl `protobuf:"bytes,1,rep,name=acls,proto3" json:"acls,omitempty"`
+	Acls []*Acl `protobuf:"bytes,1,rep,name=acls,proto3" json:"acls,omitempty"`
+	// If set, this source also adopts the grants among `acls`, including those that exist. Denials are never adopted. Fails with
+	// UNSUPPORTED below metadata version 18.
+	Source        string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1925,6 +1928,13 @@ func (x *CreateAclsRequest) GetAcls() []*Acl {
 		return x.Acls
 	}
 	return nil
+}
+
+func (x *CreateAclsRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
 }
 
 // The response of `CreateAcls`.
@@ -1979,7 +1989,10 @@ type DeleteAclsRequest struct {
 	// The filters. An empty filter matches all ACLs.
 	Filters []*Acl `protobuf:"bytes,1,rep,name=filters,proto3" json:"filters,omitempty"`
 	// Return the matching ACLs without deleting them.
-	ValidateOnly  bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// If set, only the grants that this source has adopted can match, and the source releases them. A released grant is deleted, and
+	// returned, unless another source has adopted it too.
+	Source        string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2026,6 +2039,13 @@ func (x *DeleteAclsRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *DeleteAclsRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
 }
 
 // The response of `DeleteAcls`.
@@ -2124,7 +2144,9 @@ func (x *ListAclsRequest) GetFilter() *Acl {
 type ListAclsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ACLs, sorted by principal.
-	Acls          []*Acl `protobuf:"bytes,1,rep,name=acls,proto3" json:"acls,omitempty"`
+	Acls []*Acl `protobuf:"bytes,1,rep,name=acls,proto3" json:"acls,omitempty"`
+	// The sources that have adopted grants among `acls`, sorted by source.
+	AdoptedGrants []*AdoptedGrant `protobuf:"bytes,2,rep,name=adopted_grants,json=adoptedGrants,proto3" json:"adopted_grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2166,6 +2188,68 @@ func (x *ListAclsResponse) GetAcls() []*Acl {
 	return nil
 }
 
+func (x *ListAclsResponse) GetAdoptedGrants() []*AdoptedGrant {
+	if x != nil {
+		return x.AdoptedGrants
+	}
+	return nil
+}
+
+// A grant that a source declares. It is deleted when its last source releases it. Deleting the ACL also removes it from its sources.
+type AdoptedGrant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the declaration, such as the `source` in a file of `millstream cluster apply`.
+	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	// An ACL with the permission ALLOW.
+	Acl           *Acl `protobuf:"bytes,2,opt,name=acl,proto3" json:"acl,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdoptedGrant) Reset() {
+	*x = AdoptedGrant{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdoptedGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdoptedGrant) ProtoMessage() {}
+
+func (x *AdoptedGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdoptedGrant.ProtoReflect.Descriptor instead.
+func (*AdoptedGrant) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *AdoptedGrant) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *AdoptedGrant) GetAcl() *Acl {
+	if x != nil {
+		return x.Acl
+	}
+	return nil
+}
+
 // The request of `CheckAccess`.
 type CheckAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2187,7 +2271,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2283,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2296,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -2274,7 +2358,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2370,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2383,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckAccessResponse) GetAllowed() bool {
@@ -2343,7 +2427,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +2439,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +2452,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *QuotaEntity) GetUser() string {
@@ -2398,7 +2482,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2494,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2507,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Quota) GetEntity() *QuotaEntity {
@@ -2457,7 +2541,7 @@ type AlterQuotasRequest struct {
 
 func (x *AlterQuotasRequest) Reset() {
 	*x = AlterQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2553,7 @@ func (x *AlterQuotasRequest) String() string {
 func (*AlterQuotasRequest) ProtoMessage() {}
 
 func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2566,7 @@ func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasRequest.ProtoReflect.Descriptor instead.
 func (*AlterQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{36}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AlterQuotasRequest) GetEntity() *QuotaEntity {
@@ -2522,7 +2606,7 @@ type AlterQuotasResponse struct {
 
 func (x *AlterQuotasResponse) Reset() {
 	*x = AlterQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2618,7 @@ func (x *AlterQuotasResponse) String() string {
 func (*AlterQuotasResponse) ProtoMessage() {}
 
 func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2631,7 @@ func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasResponse.ProtoReflect.Descriptor instead.
 func (*AlterQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{37}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{38}
 }
 
 // The request of `ListQuotas`.
@@ -2559,7 +2643,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[38]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2655,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[38]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2668,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{38}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{39}
 }
 
 // The response of `ListQuotas`.
@@ -2598,7 +2682,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[39]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2694,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[39]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2707,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{39}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*Quota {
@@ -2739,20 +2823,26 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\toperation\x18\x06 \x01(\x0e2\x1b.millstream.v1.AclOperationR\toperation\x12<\n" +
 	"\n" +
 	"permission\x18\a \x01(\x0e2\x1c.millstream.v1.AclPermissionR\n" +
-	"permission\";\n" +
+	"permission\"S\n" +
 	"\x11CreateAclsRequest\x12&\n" +
-	"\x04acls\x18\x01 \x03(\v2\x12.millstream.v1.AclR\x04acls\"B\n" +
+	"\x04acls\x18\x01 \x03(\v2\x12.millstream.v1.AclR\x04acls\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\"B\n" +
 	"\x12CreateAclsResponse\x12,\n" +
-	"\acreated\x18\x01 \x03(\v2\x12.millstream.v1.AclR\acreated\"f\n" +
+	"\acreated\x18\x01 \x03(\v2\x12.millstream.v1.AclR\acreated\"~\n" +
 	"\x11DeleteAclsRequest\x12,\n" +
 	"\afilters\x18\x01 \x03(\v2\x12.millstream.v1.AclR\afilters\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"B\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\"B\n" +
 	"\x12DeleteAclsResponse\x12,\n" +
 	"\adeleted\x18\x01 \x03(\v2\x12.millstream.v1.AclR\adeleted\"=\n" +
 	"\x0fListAclsRequest\x12*\n" +
-	"\x06filter\x18\x01 \x01(\v2\x12.millstream.v1.AclR\x06filter\":\n" +
+	"\x06filter\x18\x01 \x01(\v2\x12.millstream.v1.AclR\x06filter\"~\n" +
 	"\x10ListAclsResponse\x12&\n" +
-	"\x04acls\x18\x01 \x03(\v2\x12.millstream.v1.AclR\x04acls\"\x8c\x02\n" +
+	"\x04acls\x18\x01 \x03(\v2\x12.millstream.v1.AclR\x04acls\x12B\n" +
+	"\x0eadopted_grants\x18\x02 \x03(\v2\x1b.millstream.v1.AdoptedGrantR\radoptedGrants\"L\n" +
+	"\fAdoptedGrant\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12$\n" +
+	"\x03acl\x18\x02 \x01(\v2\x12.millstream.v1.AclR\x03acl\"\x8c\x02\n" +
 	"\x12CheckAccessRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x129\n" +
@@ -2860,7 +2950,7 @@ func file_millstream_v1_security_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_security_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_millstream_v1_security_service_proto_goTypes = []any{
 	(ScramMechanism)(0),                 // 0: millstream.v1.ScramMechanism
 	(AclResourceType)(0),                // 1: millstream.v1.AclResourceType
@@ -2899,16 +2989,17 @@ var file_millstream_v1_security_service_proto_goTypes = []any{
 	(*DeleteAclsResponse)(nil),          // 34: millstream.v1.DeleteAclsResponse
 	(*ListAclsRequest)(nil),             // 35: millstream.v1.ListAclsRequest
 	(*ListAclsResponse)(nil),            // 36: millstream.v1.ListAclsResponse
-	(*CheckAccessRequest)(nil),          // 37: millstream.v1.CheckAccessRequest
-	(*CheckAccessResponse)(nil),         // 38: millstream.v1.CheckAccessResponse
-	(*QuotaEntity)(nil),                 // 39: millstream.v1.QuotaEntity
-	(*Quota)(nil),                       // 40: millstream.v1.Quota
-	(*AlterQuotasRequest)(nil),          // 41: millstream.v1.AlterQuotasRequest
-	(*AlterQuotasResponse)(nil),         // 42: millstream.v1.AlterQuotasResponse
-	(*ListQuotasRequest)(nil),           // 43: millstream.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),          // 44: millstream.v1.ListQuotasResponse
-	nil,                                 // 45: millstream.v1.Quota.LimitsEntry
-	nil,                                 // 46: millstream.v1.AlterQuotasRequest.SetEntry
+	(*AdoptedGrant)(nil),                // 37: millstream.v1.AdoptedGrant
+	(*CheckAccessRequest)(nil),          // 38: millstream.v1.CheckAccessRequest
+	(*CheckAccessResponse)(nil),         // 39: millstream.v1.CheckAccessResponse
+	(*QuotaEntity)(nil),                 // 40: millstream.v1.QuotaEntity
+	(*Quota)(nil),                       // 41: millstream.v1.Quota
+	(*AlterQuotasRequest)(nil),          // 42: millstream.v1.AlterQuotasRequest
+	(*AlterQuotasResponse)(nil),         // 43: millstream.v1.AlterQuotasResponse
+	(*ListQuotasRequest)(nil),           // 44: millstream.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),          // 45: millstream.v1.ListQuotasResponse
+	nil,                                 // 46: millstream.v1.Quota.LimitsEntry
+	nil,                                 // 47: millstream.v1.AlterQuotasRequest.SetEntry
 }
 var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	3,  // 0: millstream.v1.Permissions.operations:type_name -> millstream.v1.AclOperation
@@ -2937,49 +3028,51 @@ var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	30, // 23: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
 	30, // 24: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
 	30, // 25: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
-	3,  // 26: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
-	1,  // 27: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
-	30, // 28: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
-	39, // 29: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
-	45, // 30: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
-	39, // 31: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
-	46, // 32: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
-	40, // 33: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
-	5,  // 34: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
-	7,  // 35: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
-	11, // 36: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
-	13, // 37: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
-	15, // 38: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
-	17, // 39: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
-	24, // 40: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
-	26, // 41: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
-	28, // 42: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
-	31, // 43: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
-	33, // 44: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
-	35, // 45: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
-	37, // 46: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
-	41, // 47: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
-	43, // 48: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
-	6,  // 49: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
-	9,  // 50: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
-	12, // 51: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
-	14, // 52: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
-	16, // 53: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
-	22, // 54: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
-	25, // 55: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
-	27, // 56: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
-	29, // 57: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
-	32, // 58: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
-	34, // 59: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
-	36, // 60: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
-	38, // 61: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
-	42, // 62: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
-	44, // 63: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
-	49, // [49:64] is the sub-list for method output_type
-	34, // [34:49] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	37, // 26: millstream.v1.ListAclsResponse.adopted_grants:type_name -> millstream.v1.AdoptedGrant
+	30, // 27: millstream.v1.AdoptedGrant.acl:type_name -> millstream.v1.Acl
+	3,  // 28: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
+	1,  // 29: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
+	30, // 30: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
+	40, // 31: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
+	46, // 32: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
+	40, // 33: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
+	47, // 34: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
+	41, // 35: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
+	5,  // 36: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
+	7,  // 37: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
+	11, // 38: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
+	13, // 39: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
+	15, // 40: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
+	17, // 41: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
+	24, // 42: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
+	26, // 43: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
+	28, // 44: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
+	31, // 45: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
+	33, // 46: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
+	35, // 47: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
+	38, // 48: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
+	42, // 49: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
+	44, // 50: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
+	6,  // 51: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
+	9,  // 52: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
+	12, // 53: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
+	14, // 54: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
+	16, // 55: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
+	22, // 56: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
+	25, // 57: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
+	27, // 58: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
+	29, // 59: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
+	32, // 60: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
+	34, // 61: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
+	36, // 62: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
+	39, // 63: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
+	43, // 64: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
+	45, // 65: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
+	51, // [51:66] is the sub-list for method output_type
+	36, // [36:51] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_security_service_proto_init() }
@@ -2987,14 +3080,14 @@ func file_millstream_v1_security_service_proto_init() {
 	if File_millstream_v1_security_service_proto != nil {
 		return
 	}
-	file_millstream_v1_security_service_proto_msgTypes[34].OneofWrappers = []any{}
+	file_millstream_v1_security_service_proto_msgTypes[35].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_security_service_proto_rawDesc), len(file_millstream_v1_security_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
