@@ -2,8 +2,9 @@
 
 The log end offsets of the two clusters cannot show this, because a record's offset differs between
 them. This program reads the progress that MirrorMaker stores in the target cluster, and checks that
-no committed record follows it in the source. It writes to neither cluster, and needs the package
-confluent-kafka. See docs/operating/migrating.md.
+no committed record follows it in the source. It fails if a copy would be deleted sooner than its
+original, because MirrorMaker does not copy the brokers' defaults. It writes to neither cluster, and
+needs the package confluent-kafka. See docs/operating/migrating.md.
 """
 
 # ruff: noqa: T201
@@ -15,6 +16,7 @@ import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
+from math import inf
 from pathlib import Path
 
 from confluent_kafka import (
@@ -26,7 +28,7 @@ from confluent_kafka import (
     Message,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, OffsetSpec
+from confluent_kafka.admin import AdminClient, ConfigResource, OffsetSpec
 
 Partition = tuple[str, int]
 Settings = dict[str, str]
@@ -36,6 +38,7 @@ PROGRESS_TOPIC = "mm2-offsets.old.internal"
 _NEVER_COPIED = re.compile(r"__.*|\..*|mm2.*\.internal|.*\.checkpoints\.internal|.*\.replica")
 TIMEOUT_S = 60
 _INTERVAL_S = 2
+_LIMITS = ("retention.ms", "retention.bytes")
 
 
 class CheckError(Exception):
@@ -142,9 +145,71 @@ def _behind(
     return {one: ends[one] - offset for one, offset in following.items() if offset < ends[one]}
 
 
-def _wait(source: Settings, target: Settings, topics: str, *, final: bool) -> None:
+def _check_start(target: Settings, expression: str) -> None:
+    """Raise CheckError if MirrorMaker would resume a topic whose copy has been deleted."""
+    existing = AdminClient(target).list_topics(timeout=TIMEOUT_S).topics.keys()
+    resumed = {topic for topic, _ in _progress(target)} if PROGRESS_TOPIC in existing else set()
+    if deleted := selected(sorted(resumed - existing), expression):
+        raise CheckError(
+            f"MirrorMaker would skip records of {', '.join(deleted)}, because the target has its "
+            "progress from an earlier migration: delete that state as in step 6 of the guide"
+        )
+
+
+def _topic_settings(settings: Settings, expression: str) -> dict[str, Settings]:
+    """Return the effective settings of the selected topics, including the brokers' defaults."""
+    admin = AdminClient(settings)
+    names = selected(admin.list_topics(timeout=TIMEOUT_S).topics, expression)
+    if not names:
+        return {}
+    resources = [ConfigResource("topic", name) for name in names]
+    return {
+        topic.name: {name: entry.value for name, entry in result.result().items()}
+        for topic, result in admin.describe_configs(resources, request_timeout=TIMEOUT_S).items()
+    }
+
+
+def keeping_less(original: Settings, copy: Settings) -> list[str]:
+    """Return the settings through which a copied topic deletes records that its original keeps."""
+    policies, own_policies = (
+        {word.strip() for word in one["cleanup.policy"].split(",")} - {""}
+        for one in (original, copy)
+    )
+    if not own_policies <= policies:
+        return ["cleanup.policy"]
+    if "delete" not in own_policies:
+        return []
+    return [name for name in _LIMITS if _limit(copy[name]) < _limit(original[name])]
+
+
+def _limit(value: str) -> float:
+    return inf if int(value) < 0 else int(value)
+
+
+def _check_retention(source: Settings, target: Settings, topics: str) -> None:
+    originals, copies = _topic_settings(source, topics), _topic_settings(target, topics)
+    differences = [
+        f"  {topic}: {name} is {copies[topic][name]}, but {originals[topic][name]} in the source\n"
+        for topic in sorted(originals.keys() & copies.keys())
+        for name in keeping_less(originals[topic], copies[topic])
+    ]
+    if differences:
+        raise CheckError(
+            f"the target would delete records that the source keeps:\n{''.join(differences)}"
+            "MirrorMaker does not copy the brokers' defaults. Give the target's brokers the same "
+            "defaults, or set these values on the source's topics, which MirrorMaker then copies "
+            "within 30 seconds. To keep less on purpose, pass --allow-shorter-retention."
+        )
+
+
+def _wait(
+    source: Settings, target: Settings, topics: str, *, final: bool, checks_retention: bool
+) -> None:
     ends = end_offsets(source, topics)
     while behind := _behind(source, target, ends):
+        # A long copy must not lose records before its end. The final wait is short.
+        if checks_retention and not final:
+            _check_retention(source, target, topics)
         topic, number = max(behind, key=behind.__getitem__)
         print(
             f"{sum(behind.values())} offsets remain in {len(behind)} partitions, "
@@ -158,6 +223,8 @@ def _wait(source: Settings, target: Settings, topics: str, *, final: bool) -> No
         now = end_offsets(source, topics)
         if grown := sorted({one[0] for one, end in now.items() if end != ends.get(one, 0)}):
             raise CheckError(f"producers still write to {', '.join(grown)} in the source cluster")
+    if checks_retention:
+        _check_retention(source, target, topics)
     print(f"MirrorMaker has caught up in all {len(ends)} partitions.")
 
 
@@ -173,14 +240,11 @@ def settings_of(bootstrap_servers: str, file: Path | None) -> Settings:
     return settings
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+def add_cluster_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments that select the two clusters and the topics."""
     parser.add_argument("source", help="bootstrap servers of the source cluster")
     parser.add_argument("target", help="bootstrap servers of the target cluster")
     parser.add_argument("topics", help="the regular expression that MirrorMaker was given")
-    parser.add_argument(
-        "--final", action="store_true", help="fail if the source receives records in the meantime"
-    )
     for side in ("source", "target"):
         parser.add_argument(
             f"--{side}-config",
@@ -188,11 +252,36 @@ def main() -> int:
             metavar="FILE",
             help=f"librdkafka settings for the {side} cluster, such as credentials",
         )
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    add_cluster_arguments(parser)
+    step = parser.add_mutually_exclusive_group()
+    step.add_argument(
+        "--start",
+        action="store_true",
+        help="do not wait, but fail if MirrorMaker's stored progress would make it skip records",
+    )
+    step.add_argument(
+        "--final", action="store_true", help="fail if the source receives records in the meantime"
+    )
+    parser.add_argument(
+        "--allow-shorter-retention",
+        action="store_true",
+        help="accept that the target keeps fewer records than the source",
+    )
     given = parser.parse_args()
     try:
         source = settings_of(given.source, given.source_config)
         target = settings_of(given.target, given.target_config)
-        _wait(source, target, given.topics, final=given.final)
+        checks_retention = not given.allow_shorter_retention
+        if given.start:
+            _check_start(target, given.topics)
+        else:
+            _wait(
+                source, target, given.topics, final=given.final, checks_retention=checks_retention
+            )
     except (CheckError, KafkaException, OSError, re.error) as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)
         return 1

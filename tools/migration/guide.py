@@ -20,6 +20,7 @@ PAGE = ROOT / "docs/operating/migrating.md"
 # The section whose commands only set example values for the variables, and are not run.
 VARIABLES = "Before you start"
 _LOG_LINES_SHOWN = 40
+_MIRROR_MAKER = "connect-mirror-maker.sh"
 
 
 class Step(Enum):
@@ -85,7 +86,9 @@ class Guide:
     def mirror_maker(self, log: Path) -> Iterator[None]:
         """Run MirrorMaker during the block. If the block fails, show the end of its log."""
         progress(Step.START.value)
-        command = self._command(f"exec {script(Step.START.value)}")
+        command = self._command(
+            script(Step.START.value).replace(_MIRROR_MAKER, f"exec {_MIRROR_MAKER}")
+        )
         process = NodeProcess(command, log, outlive_parent=False)
         process.start()
         try:

@@ -4,6 +4,8 @@ other."""
 import json
 import re
 
+import pytest
+
 from deploy.mirrormaker import caught_up
 from tests.cluster.manual import examples
 from tests.repository import ROOT
@@ -41,6 +43,24 @@ def test_caught_up_selects_topics_as_mirrormaker_does():
     topics = ["orders", "orders-2", "logs.app", *internal]
     assert caught_up.selected(topics, r"orders, logs\..*") == ["orders", "logs.app"]
     assert caught_up.selected(topics, ".*") == ["orders", "orders-2", "logs.app"]
+
+
+@pytest.mark.parametrize(
+    ("original", "copy", "names"),
+    [
+        ({}, {}, []),
+        ({"retention.ms": "8"}, {}, ["retention.ms"]),
+        ({"retention.ms": "-1"}, {"retention.bytes": "9"}, ["retention.ms", "retention.bytes"]),
+        ({"retention.bytes": "9"}, {"retention.ms": "-1"}, []),
+        ({"cleanup.policy": "compact"}, {}, ["cleanup.policy"]),
+        ({"cleanup.policy": ""}, {}, ["cleanup.policy"]),
+        ({}, {"cleanup.policy": "compact,delete"}, ["cleanup.policy"]),
+        ({"cleanup.policy": "compact", "retention.ms": "8"}, {"cleanup.policy": "compact"}, []),
+    ],
+)
+def test_caught_up_names_the_settings_that_make_a_copy_keep_less(original, copy, names):
+    defaults = {"cleanup.policy": "delete", "retention.ms": "7", "retention.bytes": "-1"}
+    assert caught_up.keeping_less(defaults | original, defaults | copy) == names
 
 
 def test_caught_up_takes_the_last_stored_position_of_each_partition():
