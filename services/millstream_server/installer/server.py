@@ -54,7 +54,8 @@ def server(
         typer.Option(
             "--retention",
             metavar="DURATION",
-            help="How long records are kept, such as `30d`. Sets `log.retention.ms`.",
+            help="How long records are kept, such as `30d`. Sets `log.retention.ms`. An "
+            "archive needs this option.",
         ),
     ] = "",
     disk_limit: Annotated[
@@ -141,6 +142,7 @@ def server(
     changes |= {name: value for name, value in limits.items() if value}
     previous_text = installation.starting_text(host.lower())
     text, config = installation.with_settings(previous_text, changes)
+    _check_archive_retention(invocation, config, is_new_archive="archive.url" in changes)
     if backup_url and not config.backup_overdue_ms and "backup.overdue.ms" not in changes:
         text, config = installation.with_settings(text, {"backup.overdue.ms": backups.OVERDUE})
     https_files = {}
@@ -180,6 +182,22 @@ def server(
     _report(invocation, config)
     if backup_url:
         backups.schedule_backups(invocation.output, backup_url)
+
+
+def _check_archive_retention(
+    invocation: Invocation, config: "NodeConfig", *, is_new_archive: bool
+) -> None:
+    """Raise UsageError for a new archive without a retention. An installed one only gets a warning,
+    because certificate renewals and upgrades repeat the command."""
+    if not config.archives_with_default_retention:
+        return
+    problem = (
+        "the default retention also deletes archived records after 7 days, so the archive would "
+        "keep nothing longer than the disk: pass --retention, such as 365d, or -1 for no limit"
+    )
+    if is_new_archive:
+        raise UsageError(problem)
+    invocation.output.warn(f"warning: {problem}")
 
 
 def _warn_of_new_ca(invocation: Invocation) -> None:

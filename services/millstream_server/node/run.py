@@ -45,8 +45,7 @@ def run_node(
         )
     for problem in permission_warnings(config):
         _log.warning("check the security settings", problem=problem)
-    has_archive = config.archive_url and "broker" in config.process_roles
-    if has_archive and "log_retention_ms" not in config.model_fields_set:
+    if config.archives_with_default_retention:
         _log.warning(
             "retention, which is 7 days by default, also deletes archived records",
             action="set log.retention.ms, such as 365d for a year or -1 for no limit",

@@ -1202,6 +1202,12 @@ class NodeConfig(BaseModel):
         return self.console_enable and "broker" in self.process_roles
 
     @property
+    def archives_with_default_retention(self) -> bool:
+        """True for a broker whose archive keeps records no longer than its disk, by default."""
+        has_archive = bool(self.archive_url) and "broker" in self.process_roles
+        return has_archive and "log_retention_ms" not in self.model_fields_set
+
+    @property
     def receives_syslog(self) -> bool:
         """True if the node opens a syslog port."""
         has_port = bool(self.syslog_listener or self.syslog_tls_listener)

@@ -8,6 +8,7 @@ import pytest
 from millstream import Acl, AclFilter
 from millstream_server.cli.commands.nodes.local import service_layout as layout
 from millstream_server.cli.commands.security.grants import granted_acls
+from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.installer import backups, installation, node_settings, server
@@ -72,6 +73,22 @@ def test_a_scheduled_backup_can_be_overdue_and_the_report_suggests_alerts(instal
     assert overdue_ms(backup=BUCKET) == 150 * 60_000
     assert overdue_ms(backup=BUCKET, settings=["backup.overdue.ms=5"]) == 5
     assert overdue_ms(backup=BUCKET) == 5
+
+
+def test_a_new_archive_needs_a_retention(installed, capsys):
+    archive = [f"archive.url={BUCKET}"]
+    with pytest.raises(UsageError, match="pass --retention"):
+        server.server(Invocation(Output()), settings=archive)
+    assert "archive.url" not in installation.starting_text("")
+    server.server(Invocation(Output()), retention="365d", settings=archive)
+    server.server(Invocation(Output()), settings=archive)
+    assert "--retention" not in capsys.readouterr().err
+
+
+def test_an_installed_archive_without_a_retention_does_not_fail_a_renewal(installed, capsys):
+    installed.settings["archive.url"] = BUCKET
+    server.server(Invocation(Output()))
+    assert "pass --retention" in capsys.readouterr().err
 
 
 @pytest.mark.slow
