@@ -9,7 +9,7 @@ import pytest
 from millstream import AsyncConsumer
 from tests.simulation.world import consumers
 from tests.simulation.world.group_plan import FIRST_TYPED_SEED, draw_consumer_plan, draw_group_plan
-from tests.simulation.world.plan import ConsumerPlan
+from tests.simulation.world.plan import ConsumerPlan, Fault
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
 
@@ -64,6 +64,15 @@ def test_a_self_assigned_consumer_keeps_its_offsets_beyond_the_retention() -> No
     plan = replace(draw_consumer_plan(1, faults=False), consumers=(alone,), expires_offsets=True)
     report = play(plan)
     assert report.violations == [], tell(plan, report)
+
+
+def test_paused_groups_expire_only_below_the_log_start() -> None:
+    plan = draw_consumer_plan(1, faults=False)
+    deletion = Fault(6.0, "delete_records", 0, 0, 0.9, 0.0)
+    plan = replace(plan, keeps_offsets=True).with_faults((deletion,))
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+    assert (report.counts["dormant_groups"], report.counts["expired_groups"]) == (1, 1)
 
 
 @pytest.mark.full

@@ -1,16 +1,17 @@
 """Metrics of the group coordinator.
 
-Gauges are computed from the shards at scrape time, so commits do not have to update any.
+Gauges are computed from the shards at scrape time, so commits do not have to update any. Dormant
+groups have no series.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 
 from prometheus_client import CollectorRegistry, Histogram
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
+from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.coordinator.lag.metrics import partition_metrics
 from millstream_server.coordinator.lag.watch import LagWatch
 from millstream_server.coordinator.serving.group_shards import GroupShards
@@ -38,15 +39,7 @@ class CoordinatorMetrics:
     ) -> None:
         """Start to report the groups of these shards. ``count`` returns the numbers of serving and
         loading shards, including those of transactional ids and of queues."""
-        self._collector = _GroupCollector(
-            lambda: (
-                group for shard in shards.serving() for group in shard.core.state.groups.values()
-            ),
-            shards,
-            watch,
-            self,
-            count,
-        )
+        self._collector = _GroupCollector(shards, watch, self, count)
         self._registry.register(self._collector)
 
     def detach(self) -> None:
@@ -77,14 +70,12 @@ class CoordinatorMetrics:
 class _GroupCollector(Collector):
     def __init__(
         self,
-        groups: Callable[[], Iterator[ConsumerGroup]],
         shards: GroupShards,
         watch: LagWatch,
         metrics: CoordinatorMetrics,
         count: Callable[[], tuple[int, int]],
     ) -> None:
         self._count = count
-        self._groups = groups
         self._shards = shards
         self._watch = watch
         self._metrics = metrics
@@ -105,8 +96,7 @@ class _GroupCollector(Collector):
         rebalances = CounterMetricFamily(
             prefix + "rebalances", "Rebalances since the process started.", labels=["group"]
         )
-        groups = list(self._groups())
-        for group in groups:
+        for group in self._shards.active_groups():
             members.add_metric([group.group_id], group.member_count)
             state = group.state
             for group_state in GroupState:

@@ -1,6 +1,7 @@
 """Builds, starts and stops the coordinator of a node, for groups, transactions and queues."""
 
 import asyncio
+from functools import partial
 from random import Random
 
 import structlog
@@ -18,6 +19,7 @@ from millstream_server.coordinator.metrics import CoordinatorMetrics
 from millstream_server.coordinator.serving.calls import CoordinatorCalls
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GROUPS, GroupShards
+from millstream_server.coordinator.serving.log_starts import follow_log_starts
 from millstream_server.coordinator.serving.transaction_commits import (
     PENDING_OFFSETS_SERVICE,
     TransactionCommits,
@@ -131,6 +133,11 @@ class CoordinatorApp:
         self._unsubscribe = [self._cluster.subscribe(follow) for follow in followers]
         self._metrics.attach(self.shards, self._lags, self._count_shards)
         self._tasks.start("coordinator-checks-truncations", self._truncated_logs.run)
+        interval_ms = self._config.expiry_interval_ms
+        self._tasks.start(
+            "coordinator-follows-log-starts",
+            partial(follow_log_starts, self.shards, self._end_offsets, interval_ms),
+        )
         if self._config.lag_interval_ms:
             self._tasks.start("coordinator-samples-lag", self._sample_lag)
             self._tasks.start("coordinator-samples-queues", self._sample_queues)
@@ -187,9 +194,7 @@ class CoordinatorApp:
         """Periodically measure the lag of all groups."""
         while True:
             await asyncio.sleep(self._config.lag_interval_ms / 1000)
-            self._metrics.forget_others(
-                group_id for shard in self.shards.serving() for group_id in shard.core.state.groups
-            )
+            self._metrics.forget_others(group.group_id for group in self.shards.active_groups())
             await self._lags.sample()
 
     async def _sample_queues(self) -> None:

@@ -10,6 +10,7 @@ from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream._errors import MillstreamError
 from millstream.v1 import broker_service_pb2 as broker
+from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import transaction_service_pb2 as transaction
 from millstream_protocol.errors import ServiceError
@@ -35,6 +36,7 @@ class Operator:
         self.deleted_below: dict[tuple[str, int], int] = {}
         # The partitions in which the operator has aborted a hanging transaction.
         self.had_hanging: set[tuple[str, int]] = set()
+        self.committed_groups: set[str] = set()
         self._churned = 0
         self._client = AsyncClient(
             ClientConfig.resolve(
@@ -67,6 +69,23 @@ class Operator:
                 if error.code == "TOPIC_ALREADY_EXISTS":
                     self.made.add(topic.name)
                 await asyncio.sleep(_RETRY_S)
+
+    def commit_starts(self, group_id: str, places: list[tuple[str, int]]) -> None:
+        """Give a group offset 0 in these partitions, retrying until it has them."""
+        request = group.ResetOffsetsRequest(group_id=group_id)
+        for topic, number in places:
+            request.offsets.add(topic=topic, partition=number)
+        self.process.spawn(self._commit(request))
+
+    async def _commit(self, request: group.ResetOffsetsRequest) -> None:
+        while request.group_id not in self.committed_groups:
+            with suppress(MillstreamError):
+                response = await self._client.call_group(
+                    request.group_id, methods.RESET_OFFSETS, request
+                )
+                if not any(result.error for result in response.results):
+                    self.committed_groups.add(request.group_id)
+            await asyncio.sleep(_RETRY_S)
 
     def alter(self, topic: TopicPlan, configs: dict[str, str]) -> None:
         """Change settings of a topic."""

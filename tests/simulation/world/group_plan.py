@@ -18,10 +18,13 @@ GROUP_CLASSES: dict[str, tuple[float, float]] = {
     "stop_coordinator": (0.4, 2.0),
 }
 _DELETIONS = {"delete_records": (0.25, 0.0)}
+_CERTAIN_DELETIONS = {"delete_records": (1.0, 0.0)}
 # The share of the groups whose auto.offset.reset is latest.
 _LATEST = 0.4
 # The share of the schedules that wait for offsets to expire, which takes a simulated minute.
 _EXPIRING = 0.12
+# The share of the schedules that have paused groups, from ``FIRST_TYPED_SEED`` on.
+_KEEPING = 0.3
 # A call of `process` lasts for seconds, so half of the schedules keep their time for other calls.
 _PROCESS_SHARES = (0.0, 0.0, 0.1, 0.7)
 # Every second seed from this one on has typed topics. The planted bugs rely on lower seeds.
@@ -50,7 +53,8 @@ def draw_consumer_plan(seed: int, *, faults: bool = True) -> Plan:
     if not faults:
         return plan
     # Deleted records excuse the mistakes that concern them, so most schedules keep all.
-    deletions = _faults(Random(f"{seed}/deletions"), plan, _DELETIONS)
+    classes = _CERTAIN_DELETIONS if _keeps_offsets(seed) else _DELETIONS
+    deletions = _faults(Random(f"{seed}/deletions"), plan, classes)
     return _with_consumers(_with_faults(plan, [*plan.faults, *deletions]))
 
 
@@ -67,8 +71,14 @@ def _with_consumers(plan: Plan) -> Plan:
     classes = {kind: limits for kind, limits in GROUP_CLASSES.items() if "member" in kind}
     first = len(plan.members)
     added = _aimed(_faults(random, plan, classes)[::2], range(first, first + len(consumers)))
-    plan = replace(plan, consumers=consumers, expires_offsets=random.random() < _EXPIRING)
+    keeps = _keeps_offsets(plan.seed)
+    expires = random.random() < _EXPIRING and not keeps
+    plan = replace(plan, consumers=consumers, expires_offsets=expires, keeps_offsets=keeps)
     return _with_faults(plan, [*plan.faults, *added])
+
+
+def _keeps_offsets(seed: int) -> bool:
+    return seed >= FIRST_TYPED_SEED and Random(f"{seed}/paused").random() < _KEEPING
 
 
 def _with_faults(plan: Plan, faults: list[Fault]) -> Plan:

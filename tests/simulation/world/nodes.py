@@ -583,10 +583,13 @@ class Settings:
         self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
         self.coordinator = replace(self.coordinator, expiry_interval_ms=_RETENTION_MS)
 
-    def expire_offsets(self) -> None:
-        """Give committed offsets the shortest possible retention."""
+    def expire_offsets(self, *, is_explicit: bool) -> None:
+        """Give committed offsets the shortest possible retention, as a setting or as a default."""
         self.coordinator = replace(
-            self.coordinator, offsets_retention_minutes=1, expiry_interval_ms=_RETENTION_MS
+            self.coordinator,
+            offsets_retention_minutes=1,
+            is_offsets_retention_explicit=is_explicit,
+            expiry_interval_ms=_RETENTION_MS,
         )
 
     def expect_protected_topics(self) -> None:

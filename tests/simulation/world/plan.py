@@ -247,6 +247,8 @@ class Plan:
     has_typed_topics: bool = False
     # True if unused offsets expire after a minute, and the schedule waits for that.
     expires_offsets: bool = False
+    # True if they are idle after a minute, and then stay until they are below the log start.
+    keeps_offsets: bool = False
     # True if the nodes have Kafka ports, and each partition has Kafka readers too.
     kafka: bool = False
     # Transactional programs, and the coordinators' settings for them. With None, no id expires.

@@ -24,6 +24,7 @@ from tests.simulation.world.branches import Branches
 from tests.simulation.world.checks import Invariants, Violation
 from tests.simulation.world.clients import Reader, Writer
 from tests.simulation.world.compacted_logs import KeyedSends, differing_keys, missing_records
+from tests.simulation.world.consumers.paused_groups import PAUSE_S, PausedGroups
 from tests.simulation.world.consumers.workload import Consumers
 from tests.simulation.world.faults import FaultInjector
 from tests.simulation.world.groups import Groups
@@ -177,6 +178,7 @@ class _Schedule:
         self._promises = Promises(world, plan.topics)
         self._groups = Groups(world, plan, self._findings)
         self._consumers = Consumers(world, plan)
+        self._paused = PausedGroups(world, plan, self._operator)
         self._transactions = Transactions(world, plan, self._invariants, self._findings)
         self._queue = Queue(world, plan)
         self._injector = FaultInjector(
@@ -195,8 +197,8 @@ class _Schedule:
         self._unreplicated = {one.name for one in plan.topics if one.replication_factor == 1}
         if plan.has_wrong_clocks:
             world.settings.expect_wrong_clocks()
-        if plan.expires_offsets:
-            world.settings.expire_offsets()
+        if plan.expires_offsets or plan.keeps_offsets:
+            world.settings.expire_offsets(is_explicit=not plan.keeps_offsets)
         if plan.queue and plan.queue.is_protected:
             world.settings.expect_protected_topics()
         world.network.delay_s = plan.delay_s
@@ -224,6 +226,7 @@ class _Schedule:
         lossy = {self._name_of(key) for key in self._invariants.excused}
         report.violations += self._findings.violations(lossy)
         report.violations += self._consumers.violations(lossy)
+        report.violations += self._paused.violations(lossy)
         report.violations += self._queue.violations(lossy)
         report.violations += world.errors()
         report.events, report.trace = world.loop.events, world.loop.trace
@@ -239,6 +242,7 @@ class _Schedule:
     def _after_event(self, process: Process | None) -> None:
         self._invariants.after_event(process)
         self._consumers.after_event(process)
+        self._paused.after_event(process)
 
     # The phases of a schedule
 
@@ -251,6 +255,10 @@ class _Schedule:
         self._until(lambda: len(made) == len(plan.topics), _SETTLE_S, "no-topics")
         self._queue.configure()
         self._until(lambda: self._queue.is_configured, _SETTLE_S, "no-topics")
+        if plan.keeps_offsets:
+            self._paused.commit()
+            self._until(self._paused.have_committed, _SETTLE_S, "commit-stuck")
+            world.run_for(PAUSE_S)
         for fault in plan.faults:
             world.loop.call_in(fault.at, self._strike, fault)
         self._start_clients()
@@ -389,6 +397,8 @@ class _Schedule:
         self._until(lambda: self._groups.finished(ends), _DRAIN_S, "group-stuck")
         self._until(lambda: self._consumers.finished(ends), _DRAIN_S, "consumers-stuck")
         self._consumers.outlast_retention()
+        lossy = {self._name_of(key) for key in self._invariants.excused}
+        self._until(partial(self._paused.have_expired, lossy), _DRAIN_S, "idle-group-stays")
 
     def _garbage(self) -> list[str]:
         return [key for key in self._archive.garbage() if not self._points.keeps(key)]

@@ -73,7 +73,7 @@ Takes (list ROOT WORKLOAD INSTALLED).
 {{- range concat $values.extraEnv ($workload.extraEnv | default list) }}
   {{- $_ := set $given .name true }}
 {{- end }}
-{{- range $name := list "log.retention.ms" "offsets.retention.minutes" }}
+{{- range $name := list "log.retention.ms" }}
   {{- $variable := include "millstream.variables" (dict $name "") | fromJson | keys | first }}
   {{- $before := get (last $).variables $variable }}
   {{- $beforeMs := include "millstream.milliseconds" (list $name $before) | float64 }}

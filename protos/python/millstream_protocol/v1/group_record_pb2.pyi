@@ -648,6 +648,7 @@ class CommittedPositionValue(_message.Message):
     RANGES_FIELD_NUMBER: _builtins.int
     NEGATIVE_OFFSET_FIELD_NUMBER: _builtins.int
     RESET_FIELD_NUMBER: _builtins.int
+    LIFETIME_MS_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     """Offset of the next record to process. All earlier records have been processed."""
     leader_epoch: _builtins.int
@@ -661,6 +662,10 @@ class CommittedPositionValue(_message.Message):
     negative_offset: _builtins.int
     """A negative offset that a Kafka client committed, such as -2 for the start of the log. It replaces `offset`, which is then zero,
     so that a version that does not know this field skips no records.
+    """
+    lifetime_ms: _builtins.int
+    """The time from the group's first commit in this partition to this one, in milliseconds. It only decides which groups a full
+    shard evicts first, so a version that does not know this field may drop it.
     """
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___DoneRange]:
@@ -681,10 +686,11 @@ class CommittedPositionValue(_message.Message):
         ranges: _abc.Iterable[Global___DoneRange] | None = ...,
         negative_offset: _builtins.int = ...,
         reset: Global___PartitionReset | None = ...,
+        lifetime_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch", "leader_epoch", b"leader_epoch", "reset", b"reset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch", "commit_timestamp_ms", b"commit_timestamp_ms", "generation", b"generation", "leader_epoch", b"leader_epoch", "metadata", b"metadata", "negative_offset", b"negative_offset", "offset", b"offset", "ranges", b"ranges", "reset", b"reset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch", "commit_timestamp_ms", b"commit_timestamp_ms", "generation", b"generation", "leader_epoch", b"leader_epoch", "lifetime_ms", b"lifetime_ms", "metadata", b"metadata", "negative_offset", b"negative_offset", "offset", b"offset", "ranges", b"ranges", "reset", b"reset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_epoch: _TypeAlias = _typing.Literal["leader_epoch"]  # noqa: Y015
     _WhichOneofArgType__leader_epoch: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch"]  # noqa: Y015

@@ -14,6 +14,7 @@ from millstream_server.coordinator.groups.handlers.added_partitions import (
 )
 from millstream_server.coordinator.groups.handlers.classic_membership import ClassicMembership
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import ClassicRebalancer
+from millstream_server.coordinator.groups.handlers.expiry import GroupExpiry
 from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests
 from millstream_server.coordinator.groups.handlers.kafka_descriptions import KafkaDescriptions
 from millstream_server.coordinator.groups.handlers.kafka_requests import KafkaRequests
@@ -38,7 +39,6 @@ from millstream_server.coordinator.groups.state.records import (
 from millstream_server.coordinator.groups.state.sessions import (
     CLASSIC_PHASE,
     CLASSIC_SESSION,
-    EXPIRY,
     GRACE,
     REBALANCE,
     RELEASE,
@@ -49,8 +49,6 @@ from millstream_server.coordinator.groups.state.sessions import (
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.coordinator.shards.state_machine import Moment
-
-_EXPIRY_KEY = (EXPIRY, "", "")
 
 
 class GroupShard:
@@ -85,6 +83,7 @@ class GroupShard:
         self.offsets = OffsetRequests(
             self.state, self.membership, self._rebalancer, config, retention_minutes
         )
+        self.expiry = GroupExpiry(self.state, self.offsets, self._rebalancer, config)
         self.resets = PartitionResets(
             self.state, self.offsets, self._rebalancer, self._classic_rebalancer
         )
@@ -137,7 +136,7 @@ class GroupShard:
             if group.members:
                 self._rebalancer.start_grace(group, now)
             self._classic_rebalancer.loaded(group, changes, now)
-        self._expect_expiry(now)
+        self.expiry.loaded(now)
         for group in self.state.groups.values():
             if group.group_epoch <= group.target_epoch:
                 self._rebalance_if_topics_changed(group, former, changes, now)
@@ -183,16 +182,13 @@ class GroupShard:
                 elif group is not None:
                     self._rebalancer.end_grace(group, changes, now)
                 yield changes.result(None)
-            else:
-                self._expect_expiry(now)
-                yield self.offsets.expire(now)
+        if now.monotonic_ms >= self.expiry.due_ms:
+            yield self.expiry.expire(now)
 
-    def next_timer_ms(self) -> int | None:
-        """Return the monotonic time at which the next timer is due, or None if there is none."""
-        return self.sessions.timers.next_due_ms()
-
-    def _expect_expiry(self, now: Moment) -> None:
-        self.sessions.timers.set(_EXPIRY_KEY, now.monotonic_ms + self.config.expiry_interval_ms)
+    def next_timer_ms(self) -> int:
+        """Return the monotonic time at which the next timer is due."""
+        due_ms = self.sessions.timers.next_due_ms()
+        return self.expiry.due_ms if due_ms is None else min(due_ms, self.expiry.due_ms)
 
     def _rebalance_if_topics_changed(
         self, group: ConsumerGroup, former: TopicIndex, changes: GroupResultBuilder, now: Moment

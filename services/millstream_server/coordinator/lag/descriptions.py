@@ -5,7 +5,8 @@ from collections.abc import Sequence
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.cluster.fan_out import SharedResult
 from millstream_server.cluster.metadata_plane import NodePlane
-from millstream_server.coordinator.lag.progress import STATUSES
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
+from millstream_server.coordinator.lag.progress import NO_CONSUMER, STATUSES
 from millstream_server.coordinator.lag.watch import (
     LagWatch,
     Pace,
@@ -47,7 +48,8 @@ class LagDescriptions:
         self, request: pb.DescribeLagRequest, access: Access
     ) -> pb.DescribeLagResponse:
         """Return the lag of the requested groups. Committed offsets are never cached."""
-        if request.group_ids or request.topic:
+        is_selective = bool(request.group_ids or request.topic)
+        if is_selective:
             await wait_at_most(_NAMED_WAIT_S, self._refresh_with_ages(request))
         else:
             await wait_at_most(_ALL_WAIT_S, self._refresh_all.get())
@@ -59,8 +61,15 @@ class LagDescriptions:
                 f"coordinator {self._node_id} has lost contact with the controller, so its groups "
                 "cannot commit offsets and their lag is out of date"
             )
+        # Both lists are made at the same moment, so that each group is in exactly one.
+        measured = self._watch.groups(request.group_ids, with_dormant=is_selective)
+        dormant = [] if is_selective else self._dormant_groups()
         pace = Pace()
-        for watched in self._watch.groups(request.group_ids):
+        for group in dormant:
+            if access.permits(GROUP, group.group_id):
+                self._describe_dormant(group, access, response.groups.add())
+            await pace.count(1)
+        for watched in measured:
             if not access.permits(GROUP, watched.group.group_id):
                 continue
             names = self._topic_names(watched, request.topic, access)
@@ -69,11 +78,27 @@ class LagDescriptions:
             await pace.after(watched)
         return response
 
+    def _dormant_groups(self) -> list[ConsumerGroup]:
+        states = (shard.core.state for shard in self._shards.serving())
+        return [group for state in states for group in state.groups.values() if group.is_dormant]
+
+    def _describe_dormant(
+        self, group: ConsumerGroup, access: Access, described: pb.GroupLag
+    ) -> None:
+        """List a group without measuring it."""
+        known = self._shards.topics.by_id
+        topic_ids = known.keys() & {topic_id for topic_id, _ in group.committed_offsets}
+        names = (known[topic_id].name for topic_id in topic_ids)
+        described.group_id = group.group_id
+        described.state = messages.group_state(group.state)
+        described.topics.extend(sorted(name for name in names if access.permits(TOPIC, name)))
+        described.status = NO_CONSUMER
+
     async def _refresh_with_ages(self, request: pb.DescribeLagRequest) -> None:
         """A call for all groups uses the ages of the last sample instead, to spare the disks."""
         topic = self._shards.topics.by_name.get(request.topic)
         if topic is not None or not request.topic:
-            groups = list(self._watch.groups(request.group_ids))
+            groups = list(self._watch.groups(request.group_ids, with_dormant=True))
             topic_id = None if topic is None else topic.topic_id
             await self._watch.refresh(groups, topic_id)
             await self._watch.look_up_ages(groups, topic_id)

@@ -3,6 +3,8 @@
 A group's position in a partition without a committed offset depends on the consumer's
 ``auto.offset.reset``, which the coordinator does not know. With either value, however, the group
 must read the records that arrive after it has subscribed. Only these count as lag.
+
+Dormant groups are not sampled, because a node may keep many thousands of them.
 """
 
 import asyncio
@@ -96,14 +98,16 @@ class LagWatch:
         self._limits: dict[bytes, tuple[int | None, int | None]] = {}
         self.history = LagHistory()
 
-    def groups(self, group_ids: Iterable[str] = ()) -> Iterator[WatchedGroup]:
+    def groups(
+        self, group_ids: Iterable[str] = (), *, with_dormant: bool = False
+    ) -> Iterator[WatchedGroup]:
         """Return the groups with these ids, or all groups. Other tasks may run between two."""
         wanted = set(group_ids)
         selected = [
             (shard.core, group)
             for shard in self._shards.serving()
             for group_id, group in shard.core.state.groups.items()
-            if not wanted or group_id in wanted
+            if (with_dormant or not group.is_dormant) and (not wanted or group_id in wanted)
         ]
         return (self._watched(*entry) for entry in selected)
 
@@ -353,7 +357,11 @@ class Pace:
 
     async def after(self, watched: WatchedGroup) -> None:
         """Count a group, and yield to the event loop if a step is complete."""
-        self._partition_count += 1 + len(watched.offsets)
+        await self.count(1 + len(watched.offsets))
+
+    async def count(self, partition_count: int) -> None:
+        """Count the work for some partitions, and yield to the event loop if a step is complete."""
+        self._partition_count += partition_count
         if self._partition_count >= _PARTITIONS_PER_STEP:
             self._partition_count = 0
             await asyncio.sleep(0)

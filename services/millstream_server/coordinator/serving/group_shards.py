@@ -1,7 +1,7 @@
 """Runs consumer groups on the shard runtime, with the member streams and topics that they need."""
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, Protocol
@@ -15,7 +15,7 @@ from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
 from millstream_server.coordinator.groups.state.changes import AssignmentPush, GroupResult
-from millstream_server.coordinator.groups.state.group import GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.record_codec import GROUP_CODEC
 from millstream_server.coordinator.groups.state.records import Partition, PendingOffsetRecord
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicIndexer
@@ -163,6 +163,11 @@ class GroupShards(Shards[GroupRuntime]):
         """Return True if this node has loaded the group's shard and serves it."""
         number = self._cluster.image.shard_of_group(group_id)
         return number is not None and self.is_serving(number)
+
+    def active_groups(self) -> Iterator[ConsumerGroup]:
+        """Yield the groups of this node that are not dormant."""
+        for shard in self.serving():
+            yield from (group for group in shard.core.state.groups.values() if not group.is_dormant)
 
     def lacks_any_of(self, group_ids: Collection[str]) -> bool:
         """Return True if this node does not serve the shard of one of these groups. Without

@@ -397,7 +397,8 @@ class NodeConfig(BaseModel):
     offsets_retention_minutes: int = _key(
         "offsets.retention.minutes",
         10_080,
-        "How long the committed offsets of a group without members are kept.",
+        "How long the committed offsets of a group without members are kept. Unless you set this, "
+        "they are kept beyond that time until all of them are below the log start offset.",
         ge=1,
     )
     transaction_max_timeout_ms: int = _key(

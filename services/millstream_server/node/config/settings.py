@@ -315,6 +315,7 @@ def coordinator_config(config: NodeConfig) -> CoordinatorConfig:
             CoordinatorConfig().lag_interval_ms, config.group_stuck_timeout_ms // 10
         ),
         offsets_retention_minutes=config.offsets_retention_minutes,
+        is_offsets_retention_explicit="offsets_retention_minutes" in config.model_fields_set,
         empty_group_retention_ms=config.group_empty_retention_ms,
         expiry_interval_ms=config.offsets_retention_check_interval_ms,
         record_bytes_max=config.message_max_bytes,

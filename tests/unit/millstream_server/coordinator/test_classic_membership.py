@@ -195,7 +195,9 @@ def test_only_an_empty_group_changes_its_type_and_it_keeps_its_offsets(shard):
     ("options", "kept"), [({}, 1), ({"kind": "connect"}, 2), ({"data": b"unreadable"}, 2)]
 )
 def test_offsets_that_members_may_use_stay(options, kept):
-    shard = ClassicShard(offsets_retention_minutes=1, expiry_interval_ms=1_000)
+    shard = ClassicShard(
+        offsets_retention_minutes=1, is_offsets_retention_explicit=True, expiry_interval_ms=1_000
+    )
     (member,) = shard.stable("", **options)
     commit(shard, LOGS, JOBS)
     with refused("GROUP_NOT_EMPTY"):

@@ -12,7 +12,7 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     OffsetLimits,
     after_commit,
     after_reset,
-    is_expired,
+    is_idle,
 )
 from millstream_server.coordinator.groups.state.records import CommittedOffset
 
@@ -135,6 +135,6 @@ def test_exceeded_limits_are_named() -> None:
 
 def test_expiry_counts_from_the_later_of_commit_and_end_of_use() -> None:
     committed = CommittedOffset(1, commit_timestamp_ms=100)
-    assert is_expired(committed, 0, 50, Timeline(150))
-    assert not is_expired(committed, 0, 50, Timeline(149))
-    assert not is_expired(committed, 120, 50, Timeline(150))
+    assert is_idle(committed, 0, 50, Timeline(150))
+    assert not is_idle(committed, 0, 50, Timeline(149))
+    assert not is_idle(committed, 120, 50, Timeline(150))

@@ -100,7 +100,9 @@ def test_provisional_offsets_get_one_whole_grace_period(fail_over):
 
 @pytest.mark.parametrize("last_use", ["commit", "classic member", "member"])
 def test_the_retention_of_offsets_counts_from_their_last_use(fail_over, last_use):
-    shard = ClassicShard(offsets_retention_minutes=1, expiry_interval_ms=1_000)
+    shard = ClassicShard(
+        offsets_retention_minutes=1, is_offsets_retention_explicit=True, expiry_interval_ms=1_000
+    )
     commit(shard)
     shard.wait(10_000)
     if last_use == "commit":

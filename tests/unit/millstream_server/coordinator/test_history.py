@@ -91,8 +91,8 @@ def test_an_empty_group_keeps_the_history_of_a_slow_member_for_a_while() -> None
         GROUP, slow.member_id, temporary=False, instance_id="", stream=slow.stream,
         now=world.moment(), reason=AssignmentReason.POLL_INTERVAL_EXCEEDED,
     )  # fmt: skip
-    world.core.offsets.expire(world.moment())
+    world.core.expiry.expire(world.moment())
     assert told(world)[-1] == ("POLL_INTERVAL_EXCEEDED", slow.member_id, ())
     world.now_ms += CONFIG.first_commit_grace_ms
-    world.core.offsets.expire(world.moment())
+    world.core.expiry.expire(world.moment())
     assert not world.core.state.groups

@@ -88,26 +88,27 @@ def test_offsets_expire_after_the_last_member_left_not_after_the_commit(
         GROUP, one.member_id, one.epoch, "", [commit_of(world, 0, 5)], {},
         stream=one.stream, now=Moment(world.now_ms, Timeline(1_000)),
     )  # fmt: skip
+    world.core.expiry.log_starts = {(world.index().by_name["a"].topic_id, 0): 6}
     late = Moment(world.now_ms, Timeline(RETENTION_MS * 3))
-    assert not world.core.offsets.expire(late).records
+    assert not world.core.expiry.expire(late).records
     world.core.membership.leave(
         GROUP, one.member_id, temporary=False, instance_id="", stream=one.stream, now=late
     )
-    assert not world.core.offsets.expire(late).records
-    assert not world.core.offsets.expire(
+    assert not world.core.expiry.expire(late).records
+    assert not world.core.expiry.expire(
         Moment(0, Timeline(late.wall_ms + RETENTION_MS - 1))
     ).records
-    assert world.core.offsets.expire(Moment(0, Timeline(late.wall_ms + RETENTION_MS))).records
+    assert world.core.expiry.expire(Moment(0, Timeline(late.wall_ms + RETENTION_MS))).records
     assert GROUP not in world.core.state.groups
 
 
 def test_a_group_without_members_and_offsets_is_deleted_at_the_next_check(world) -> None:
     one = world.add(("a",))
     world.settle(3)
-    assert not world.core.offsets.expire(world.moment()).records
+    assert not world.core.expiry.expire(world.moment()).records
     world.leave(one, temporary=False)
     world.drain(one)
-    assert world.core.offsets.expire(world.moment()).records
+    assert world.core.expiry.expire(world.moment()).records
     assert not world.core.state.groups
 
 
@@ -206,13 +207,15 @@ def test_a_renewal_writes_rarely_and_creates_no_offset(world: GroupWorld) -> Non
     offsets = world.core.offsets
     partitions = [(world.index().by_name["a"].topic_id, number) for number in (0, 1)]
 
+    world.core.expiry.log_starts = dict.fromkeys(partitions, 6)
+
     def at(share_of_retention: float) -> Moment:
         return Moment(0, Timeline(1_000 + int(RETENTION_MS * share_of_retention)))
 
     offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, at(0))
     assert not offsets.renew(GROUP, partitions, at(0.005)).records
     assert len(offsets.renew(GROUP, partitions, at(0.9)).records) == 1
-    offsets.expire(at(1.8))
+    world.core.expiry.expire(at(1.8))
     assert stored(world) == [(5, 0)]
-    offsets.expire(at(2))
+    world.core.expiry.expire(at(2))
     assert stored(world) == []

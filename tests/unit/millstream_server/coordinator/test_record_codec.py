@@ -135,6 +135,9 @@ def test_a_committed_offset_is_a_set_of_ranges_on_disk() -> None:
     assert key.hex() == "2a17" + "0a0167" + "1210" + "74" * 16 + "1804"
     assert value is not None
     assert value.hex() == "0803" + "1001" + "1a016d" + "2005" + "2802" + "3204" + "08071009"
+    long_lived = CommittedOffsetRecord("g", b"t" * 16, 4, CommittedOffset(3, lifetime_ms=7))
+    assert encode_record(long_lived) == (key, bytes.fromhex("0803" + "4807"))
+    assert decode_record(*encode_record(long_lived)) == long_lived
 
 
 @pytest.mark.parametrize("key", [None, b"", b"\xff", b"\x7a\x00"])

@@ -221,6 +221,7 @@ def test_an_outcome_does_not_restore_a_deleted_offset(shard, delete):
 
 def test_an_offset_does_not_expire_while_a_transaction_holds_it(shard):
     retention_ms = shard.config.offsets_retention_minutes * 60_000
+    shard.core.expiry.log_starts = {FIRST: 8}
     shard.change("commit", 3)
     shard.add(7)
     shard.stall(2 * retention_ms)

@@ -112,7 +112,7 @@ def is_stored(folder: Path, group: str) -> bool:
 def test_deleted_and_expired_groups_vanish_from_the_log(tmp_path: Path) -> None:
     config = {"offsets.topic.num.partitions": 1, "log.cleaner.backoff.ms": 100}
     with (
-        Cluster(folder=tmp_path, config=config) as cluster,
+        Cluster(folder=tmp_path, config=config, offsets_retention_minutes="7d") as cluster,
         Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
     ):
         admin.create_topics([NewTopic("work")])

@@ -9,6 +9,8 @@ acknowledged, and it counts as older than the pending offsets.
 
 from collections.abc import Callable, Iterable
 
+from msgspec.structs import replace
+
 from millstream_server.coordinator.groups.state.changes import GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import end_of
 from millstream_server.coordinator.groups.state.group import ConsumerGroup
@@ -19,6 +21,20 @@ from millstream_server.coordinator.groups.state.records import (
     PendingOffset,
     PendingOffsetRecord,
 )
+
+
+def store_offset(
+    group_id: str,
+    partition: Partition,
+    known: CommittedOffset | None,
+    committed: CommittedOffset | None,
+    changes: GroupResultBuilder,
+) -> None:
+    """Replace the offset ``known`` with ``committed``, which continues its lifetime."""
+    if known is not None and committed is not None:
+        since_ms = max(0, committed.commit_timestamp_ms - known.commit_timestamp_ms)
+        committed = replace(committed, lifetime_ms=known.lifetime_ms + since_ms)
+    changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
 
 
 def discard_pending(

@@ -1,4 +1,4 @@
-"""Handlers that commit, fetch, reset, delete, renew and expire committed offsets."""
+"""Handlers that commit, fetch, reset, delete and renew committed offsets."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
@@ -16,6 +16,7 @@ from millstream_server.coordinator.groups.handlers.offset_changes import (
     delete_offsets,
     discard_pending,
     partitions_with_offsets,
+    store_offset,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
@@ -30,7 +31,6 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     after_rewind,
     after_truncation,
     goes_back,
-    is_expired,
     is_outdated,
     undoes_skip,
 )
@@ -39,7 +39,6 @@ from millstream_server.coordinator.groups.state.consumer_protocol import topics_
 from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
-    CommittedOffsetRecord,
     GroupMetadataRecord,
     Partition,
     PendingOffsetRecord,
@@ -245,7 +244,7 @@ class OffsetRequests:
                 committed = after_truncation(known, bounds[partition], now.wall_ms)
                 if committed is not known:
                     self._warn_if_truncated(group.group_id, partition, known, committed)
-                    changes.emit(CommittedOffsetRecord(group.group_id, *partition, committed))
+                    store_offset(group.group_id, partition, known, committed, changes)
             for partition in bounds.keys() & group.pending_offsets.partitions:
                 for producer_id, pending in list(
                     group.pending_offsets.of_partition(partition).items()
@@ -275,49 +274,24 @@ class OffsetRequests:
     ) -> GroupResult[None]:
         """Restart the retention of the offsets of partitions that a client is still reading."""
         changes = GroupResultBuilder(self._state)
-        age_ms_min = self._retention_ms * _RENEWAL_SHARE
+        age_ms_min = self.retention_ms * _RENEWAL_SHARE
         for partition in sorted(partitions):
             known = self._stored(group_id, partition)
             if known is not None and now.timeline.age_ms(known.commit_timestamp_ms) >= age_ms_min:
                 renewed = replace(known, commit_timestamp_ms=now.wall_ms)
-                changes.emit(CommittedOffsetRecord(group_id, *partition, renewed))
+                store_offset(group_id, partition, known, renewed, changes)
         return changes.result(None, divisible=True)
 
     @property
-    def _retention_ms(self) -> int:
+    def retention_ms(self) -> int:
+        """The time after which an unused offset is idle."""
         return (self._retention_minutes() or self._config.offsets_retention_minutes) * 60_000
 
-    def expire(self, now: Moment) -> GroupResult[None]:
-        """Delete committed offsets that have been unused for longer than the retention, and groups
-        without members and offsets. A partition with a pending offset is in use."""
-        retention_ms = self._retention_ms
-        timeline = now.timeline
-        changes = GroupResultBuilder(self._state)
-        for group in list(self._state.groups.values()):
-            subscribed = self.subscribed(group)
-            empty_since_ms = group.metadata.empty_since_ms if group.metadata is not None else 0
-            expired = [
-                partition
-                for partition, committed in group.committed_offsets.items()
-                if partition[0] not in subscribed
-                and not group.pending_offsets.of_partition(partition)
-                and is_expired(committed, empty_since_ms, retention_ms, timeline)
-            ]
-            for topic_id, number in expired:
-                changes.emit(CommittedOffsetRecord(group.group_id, topic_id, number, None))
-            if (
-                group.metadata is not None
-                and not group.member_count
-                and not group.has_offsets
-                and timeline.age_ms(empty_since_ms) >= self._config.empty_group_retention_ms
-                and not self._rebalancer.expects_member(group.group_id, now)
-            ):
-                changes.emit(GroupMetadataRecord(group.group_id, None))
-                self._rebalancer.forget(group.group_id)
+    def forget_replaced(self) -> None:
+        """Forget the offsets beyond the end of their log that have been replaced or deleted."""
         self._beyond_end = {
             key: offset for key, offset in self._beyond_end.items() if self._stored(*key) is offset
         }
-        return changes.result(None, divisible=True)
 
     def evaluate(
         self, group_id: str, change: Change, commit: OffsetCommit, bounds: Bounds, now: Moment
@@ -405,7 +379,7 @@ class OffsetRequests:
             outcomes.append(None)
             if not stores:
                 continue
-            changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
+            store_offset(group_id, partition, known, committed, changes)
             if group is not None and group.pending_offsets:
                 if change is after_commit:
                     discard_pending(group, partition, changes, partial(covers, committed))

@@ -20,7 +20,11 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import ClassicRebalancer
-from millstream_server.coordinator.groups.handlers.offset_changes import covers, discard_pending
+from millstream_server.coordinator.groups.handlers.offset_changes import (
+    covers,
+    discard_pending,
+    store_offset,
+)
 from millstream_server.coordinator.groups.handlers.offset_requests import (
     OWNERSHIP_PROOF,
     OffsetRequests,
@@ -42,7 +46,6 @@ from millstream_server.coordinator.groups.state.consumer_protocol import may_be_
 from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
-    CommittedOffsetRecord,
     CurrentAssignmentRecord,
     MemberMetadata,
     Partition,
@@ -130,7 +133,7 @@ class PartitionResets:
             _check_pending(group, partition, committed)
 
         changes = GroupResultBuilder(self._state)
-        changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
+        store_offset(group_id, partition, known, committed, changes)
         discard_pending(group, partition, changes)
         self._fence(group, [member_id for member_id, _ in readers], partition, changes, now)
         return changes.result(reply)

@@ -15,7 +15,11 @@ from millstream_server.coordinator.groups.handlers.classic_membership import (
     ClaimedMember,
     ClassicMembership,
 )
-from millstream_server.coordinator.groups.handlers.offset_changes import covers, discard_pending
+from millstream_server.coordinator.groups.handlers.offset_changes import (
+    covers,
+    discard_pending,
+    store_offset,
+)
 from millstream_server.coordinator.groups.handlers.offset_requests import (
     OWNERSHIP_PROOF,
     Bounds,
@@ -37,7 +41,6 @@ from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     NO_PARTITIONS,
     CommittedOffset,
-    CommittedOffsetRecord,
     Partition,
     Partitions,
     PendingOffset,
@@ -286,8 +289,9 @@ def _commit_pending(
     now: Moment,
 ) -> None:
     """Make a pending offset the committed offset. It outdates older offsets of other producers."""
-    committed = after_transaction(group.committed_offsets.get(partition), pending, now.wall_ms)
-    changes.emit(CommittedOffsetRecord(group.group_id, *partition, committed))
+    known = group.committed_offsets.get(partition)
+    committed = after_transaction(known, pending, now.wall_ms)
+    store_offset(group.group_id, partition, known, committed, changes)
     overwrites = pending.rule is PendingRule.OVERWRITE
     discard_pending(
         group,

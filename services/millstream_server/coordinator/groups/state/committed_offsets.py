@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from millstream_metadata.clock.timeline import Timeline
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.records import (
+    EARLIEST_OFFSET,
     CommittedOffset,
     PendingOffset,
     PendingRule,
@@ -315,15 +316,21 @@ def merge(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     return merged
 
 
-def is_expired(
+def is_idle(
     committed: CommittedOffset, unused_since_ms: int, retention_ms: int, now: Timeline
 ) -> bool:
-    """Return True if a committed offset that no member uses should be deleted. The times are
-    wall-clock milliseconds, because they must stay valid after a coordinator failover (invariant
-    36, clocks)."""
+    """Return True if an offset has been unused for the whole retention. The times are wall-clock
+    milliseconds, because they must stay valid after a coordinator failover (invariant 36,
+    clocks)."""
     return (
         min(now.age_ms(committed.commit_timestamp_ms), now.age_ms(unused_since_ms)) >= retention_ms
     )
+
+
+def is_below(committed: CommittedOffset, start_offset: int) -> bool:
+    """Return True if a log with this start offset has deleted the position of a committed offset.
+    A consumer can still resume at the start offset itself, even if the log is empty."""
+    return committed.offset != EARLIEST_OFFSET and end_of(committed) < start_offset
 
 
 def _clip(commit: OffsetCommit, known: CommittedOffset, bounds: LogBounds | None) -> int:

@@ -36,8 +36,10 @@ class CoordinatorConfig(Struct, frozen=True):
     # If the timer of a session fires this late, this process was stalled, and heartbeats may be
     # waiting to be read. The member then gets more time.
     stall_ms: int = 500
-    # How long the offsets of a group without members are kept, minutes.
+    # How long unused offsets are kept at least, minutes.
     offsets_retention_minutes: int = 10_080
+    # True if an operator has chosen that time. Offsets then expire even if their records exist.
+    is_offsets_retention_explicit: bool = False
     # How long a group without members and offsets is kept at least.
     empty_group_retention_ms: int = 0
     # How often expired offsets are searched for. A search visits every committed offset.
@@ -97,9 +99,10 @@ class CoordinatorConfig(Struct, frozen=True):
     def validate(self) -> None:
         """Raise a ValueError that names the invalid field."""
         may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
+        no_numbers = ("is_offsets_retention_explicit", "shards", "transactions")
         for name in self.__struct_fields__:
             lowest = 0 if name in may_be_zero else 1
-            if name not in ("shards", "transactions") and getattr(self, name) < lowest:
+            if name not in no_numbers and getattr(self, name) < lowest:
                 raise ValueError(f"{name} is {getattr(self, name)}, but must be at least {lowest}")
         if not (
             self.session_timeout_ms_min <= self.session_timeout_ms <= self.session_timeout_ms_max

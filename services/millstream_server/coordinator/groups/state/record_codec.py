@@ -284,6 +284,7 @@ def _encode_committed_offset(value: CommittedOffset) -> pb.CommittedPositionValu
         generation=value.generation,
         ranges=[pb.DoneRange(begin=begin, end=end) for begin, end in value.ranges],
         reset=None if value.reset is None else _encode_reset(value.reset),
+        lifetime_ms=value.lifetime_ms,
     )
 
 
@@ -296,6 +297,7 @@ def _decode_committed_offset(value: pb.CommittedPositionValue) -> CommittedOffse
         value.generation,
         tuple((some.begin, some.end) for some in value.ranges),
         _decode_reset(value.reset) if value.HasField("reset") else None,
+        value.lifetime_ms,
     )
 
 

@@ -151,6 +151,8 @@ class CommittedOffset(Struct, frozen=True):
     ranges: tuple[tuple[int, int], ...] = ()
     # Set if this generation began with a reset of this one partition.
     reset: PartitionReset | None = None
+    # The time from the group's first commit in this partition to this one.
+    lifetime_ms: int = 0
 
 
 class PendingRule(Enum):

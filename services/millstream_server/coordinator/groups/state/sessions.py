@@ -18,7 +18,7 @@ from millstream_server.coordinator.shards.timers import Timers
 
 # (kind, group id, member id).
 TimerKey = tuple[str, str, str]
-SESSION, RELEASE, REBALANCE, EXPIRY = "session", "release", "rebalance", "expiry"
+SESSION, RELEASE, REBALANCE = "session", "release", "rebalance"
 CLASSIC_SESSION, CLASSIC_PHASE = "classic session", "classic phase"
 # The grace period of provisional offsets, see ``added_partitions``.
 GRACE = "grace"

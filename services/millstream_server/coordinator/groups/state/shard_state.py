@@ -36,6 +36,7 @@ class ShardState:
             if record.value is None:
                 return
             group = self.groups[record.group_id] = ConsumerGroup(record.group_id)
+        group.is_dormant = False
         if isinstance(record, CommittedOffsetRecord):
             group.apply_committed_offset((record.topic_id, record.partition), record.value)
         elif isinstance(record, PendingOffsetRecord):
