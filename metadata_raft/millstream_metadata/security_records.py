@@ -7,9 +7,9 @@ import sys
 from collections.abc import Sized
 
 from millstream.v1 import security_service_pb2 as public
+from millstream_metadata.adopted_grants import revoked_by
 from millstream_metadata.local_names import local_names_after
 from millstream_metadata.mappings import updated
-from millstream_metadata.security.adopted_grants import revoked_by
 from millstream_metadata.security_state import (
     Acl,
     AdoptedGrant,

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from millstream.v1.metadata_service_pb2 import AcceptClockResponse
+from millstream_metadata import adopted_grants
 from millstream_metadata.backups import check_imported
 from millstream_metadata.clock.decisions import accept, next_to_accept
 from millstream_metadata.clock.timeline import unexplained_ms
@@ -24,7 +25,6 @@ from millstream_metadata.decisions.topic_batches import decide_batch
 from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
 from millstream_metadata.local_names import users_losing_credentials
-from millstream_metadata.security import adopted_grants
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb

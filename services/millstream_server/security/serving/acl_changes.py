@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.security.adopted_grants import revoked_by
+from millstream_metadata.adopted_grants import revoked_by
 from millstream_metadata.security.principals import check_text
 from millstream_metadata.security_records import acl_message, adopted_grant_message
 from millstream_metadata.security_state import Acl, AdoptedGrant, SecurityState

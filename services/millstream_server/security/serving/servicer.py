@@ -7,8 +7,9 @@ from contextlib import suppress
 from typing import Any
 
 from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata import adopted_grants
 from millstream_metadata import security_records as records
-from millstream_metadata.security import acls, adopted_grants
+from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import allows
 from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, ClusterLogTopics
 from millstream_metadata.security.principals import NO_GROUPS, principal_text

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_metadata.security.adopted_grants import check_version
+from millstream_metadata.adopted_grants import check_version
 from millstream_metadata.security_records import changed, snapshot_of
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import ServiceError
