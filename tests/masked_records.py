@@ -9,7 +9,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import binary_array, listed
 from millstream_server.logs.columns.header_sets import HEADERS_TYPE
 from millstream_server.logs.masking.columns import RecordColumns, mask_columns
-from millstream_server.logs.masking.records import RawRecord, record_mask, with_binary_parts
+from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
 
@@ -58,7 +58,7 @@ def masked_records(
     assert found.is_changed.tolist() == changes
     mask = record_mask(rule, parsers)
     pairs = zip(_raw(records), mask.masked_records(_raw(records), may_grow=may_grow), strict=True)
-    assert [with_binary_parts(*pair, is_log_topic=True) for pair in pairs] == _raw(masked)
+    assert [mask.stored_record(*pair, is_log_topic=True)[0] for pair in pairs] == _raw(masked)
     return masked
 
 

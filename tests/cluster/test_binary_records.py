@@ -237,7 +237,7 @@ def test_a_syslog_message_with_stray_bytes_is_masked(node):
     with socket.create_connection(("127.0.0.1", node[1]), LIMIT_S) as connection:
         connection.sendall(b"<14>\1 bo@shop.org\n")
     wait_until(lambda: stored(client, "syslog"), "the message")
-    assert stored(client, "syslog") == [b"<14>\1 MASKED-emails"]
+    assert stored(client, "syslog") == [b"<14>\1 ***********"]
 
 
 def test_the_logging_handler_loses_only_the_rejected_line(client, topic):

@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from copy import deepcopy
 
+from msgspec.structs import replace
+
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
 from millstream_metadata.topics import search_mode
@@ -74,8 +76,8 @@ def _check_topics(policy: pb.Policy, image: Image) -> None:
         if entry in INTERNAL_TOPICS:
             raise invalid(f"topics: {entry} is internal")
         topic = image.topic(entry)
-        if topic is not None and is_compacted(topic):
-            raise invalid(f"topics: {entry} is compacted, and policies skip such topics")
+        if topic is not None and is_compacted(topic) and removes_lines(policy):
+            raise invalid(f"topics: {entry} is compacted, and drops and samples skip such topics")
 
 
 def mask_rule(policy: pb.Policy, hash_key: bytes) -> MaskRule:
@@ -93,7 +95,11 @@ def mask_rule(policy: pb.Policy, hash_key: bytes) -> MaskRule:
 def rule_of(record: PolicyRecord) -> PolicyRule:
     """Return a policy in the form that workers apply."""
     policy = record.policy
-    mask = None if removes_lines(policy) else mask_rule(policy, record.hash_key)
+    mask = None
+    if not removes_lines(policy):
+        # An earlier release may have stored an expression with the line break of a YAML block.
+        regexes = tuple(map(normalized_regex, policy.mask.regexes))
+        mask = replace(mask_rule(policy, record.hash_key), regexes=regexes)
     return PolicyRule(
         policy.name,
         policy.where,
@@ -131,6 +137,7 @@ def topic_rules(
     log_topics: LogTopics,
     *,
     reads_events: bool = False,
+    is_compacted: bool = False,
 ) -> TopicRules:
     """Return the rules for a topic with these policies and parsers. An empty name stands for log
     lines without a topic."""
@@ -142,6 +149,7 @@ def topic_rules(
         ParserSet(parsers).encoded,
         is_log_topic=is_log_topic,
         reads_events=reads_events,
+        is_compacted=is_compacted,
     )
 
 
@@ -155,4 +163,5 @@ def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> Top
         parsers,
         log_topics,
         reads_events=search_mode.reads_events(topic.configs),
+        is_compacted=is_compacted(topic),
     )

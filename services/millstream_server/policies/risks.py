@@ -55,21 +55,14 @@ def error_risk(error_count: int, part: str = "") -> str:
     return f"would drop {part}{counted(error_count, 'error line')}. {_KEEP_ERRORS}"
 
 
-def stored_risks(stored: pb.StoredPolicy) -> Iterator[str]:
-    """Yield the phrases of ``StoredPolicy.risks``, given its other fields."""
+def stored_risks(stored: pb.StoredPolicy, *, may_reject_keys: bool = False) -> Iterator[str]:
+    """Yield the phrases of ``StoredPolicy.risks`` about its counts."""
     if stored.counts.recent_error_lines:
         yield dropping_risk(stored.counts.recent_error_lines)
     if stored.counts.recent_rejected_records:
-        yield rejecting_risk(stored.counts.recent_rejected_records)
+        yield rejecting_risk(stored.counts.recent_rejected_records, may_reject_keys)
     if stored.counts.recent_passed_records:
         yield passing_risk(stored.counts.recent_passed_records)
-    if stored.skipped_topics:
-        yield f"skips these compacted topics: {listed_as_code(stored.skipped_topics)}"
-    if any(normalized_regex(regex) != regex for regex in stored.policy.mask.regexes):
-        yield (
-            "may mask nothing, because a regular expression ends with a line break. To remove the "
-            "line break, apply or save the policy again"
-        )
 
 
 def dropping_risk(error_count: int) -> str:
@@ -78,8 +71,15 @@ def dropping_risk(error_count: int) -> str:
     return f"has dropped {lines} in the last {RECENT_MINUTES} minutes. {_KEEP_ERRORS}"
 
 
-def rejecting_risk(record_count: int) -> str:
-    """Return the phrase for a mask that has recently rejected binary records."""
+def rejecting_risk(record_count: int, may_be_keys: bool) -> str:
+    """Return the phrase for a mask that has recently rejected records. ``may_be_keys`` is True if
+    some of them were sent to a compacted topic."""
+    if may_be_keys:
+        return (
+            f"has rejected {counted(record_count, 'record')} in the last {RECENT_MINUTES} minutes, "
+            "because masking would change the keys of a compacted topic or corrupt binary data. "
+            "Remove the secrets in the producer, or remove the topic from the policy"
+        )
     return (
         f"has rejected {counted(record_count, 'binary record')} in the last {RECENT_MINUTES} "
         "minutes, because masking would corrupt them. Register their schemas, remove the secrets "

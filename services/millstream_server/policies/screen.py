@@ -13,11 +13,7 @@ from itertools import pairwise
 from millstream.record import parse_records
 from millstream.record.schema_ids import PREFIX_BYTES, has_prefix
 from millstream_server.logs.ingestion.whole_lines import SCREENED_BYTES_MAX
-from millstream_server.logs.masking.binary import (
-    KEY_SCHEMA_NAME,
-    VALUE_SCHEMA_NAME,
-    may_have_binary,
-)
+from millstream_server.logs.masking.binary import KEY_SCHEMA_NAME, VALUE_SCHEMA_NAME, has_binary
 from millstream_server.logs.masking.records import RecordMask, record_mask
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.messages import TopicRules
@@ -42,7 +38,6 @@ class PolicyScreen:
 
     def __init__(self, rules: TopicRules, is_registered: IsRegistered = lambda _: True) -> None:
         parsers = ParserSet.decode(rules.parsers)
-        self._is_log_topic = rules.is_log_topic
         self._masks_fields = rules.masks_fields
         self._is_registered = is_registered
         # A mask's condition can only spare lines, so it is ignored.
@@ -64,13 +59,14 @@ class PolicyScreen:
         keys = _items(records.keys, records.key_ends)
         values = _items(records.values, records.value_ends)
         names = headers.names
+        parts = keys + values + _items(headers.values, headers.value_ends)
         # Without a line feed between them, a hint would see no boundary between two items.
-        text = b"\n".join(keys + values + _items(headers.values, headers.value_ends))
+        text = b"\n".join(parts)
         has_schemas = KEY_SCHEMA_NAME in names or VALUE_SCHEMA_NAME in names
         # Neither the name of a field nor the digits of a number need be in such bytes.
         if has_schemas or (b"\0" in text and self._has_schema_id(keys, values)):
             return False
-        may_be_binary = may_have_binary(text, is_log_topic=self._is_log_topic)
+        is_binary = bool(self._masks) and has_binary(parts)
         for mask in self._masks:
             if (records.keys and mask.masks_whole_key) or _may_mask_by_name(
                 mask, names, headers.name_ends
@@ -78,7 +74,7 @@ class PolicyScreen:
                 return False
             if any(hint.search(text) for hint in mask.value_hints):
                 return False
-            if may_be_binary and mask.binary_strings and mask.binary_strings.hint.search(text):
+            if is_binary and mask.binary.may_find(text):
                 return False
         text += names
         return all(

@@ -14,11 +14,22 @@ def policies_of(image: Image, topic: TopicState, log_topics: LogTopics) -> list[
         for _, record in sorted(image.catalog.policies.items())
         if names_topic_of(record.policy, topic, log_topics)
     ]
-    return [] if not records or is_compacted(topic) else records
+    if records and is_compacted(topic):
+        return [record for record in records if record.covers_compacted]
+    return records
+
+
+def compacted_topics_of(policy: Policy, image: Image, log_topics: LogTopics) -> list[str]:
+    """Return the sorted names of the compacted topics that a policy names."""
+    return sorted(
+        topic.name
+        for topic in image.topics.values()
+        if names_topic_of(policy, topic, log_topics) and is_compacted(topic)
+    )
 
 
 def names_topic_of(policy: Policy, topic: TopicState, log_topics: LogTopics) -> bool:
-    """True if a policy names a topic that is not internal. It still skips a compacted topic."""
+    """True if a policy names a topic that is not internal. It may skip a compacted topic."""
     return not topic.internal and selects(tuple(policy.topics), topic.name, log_topics)
 
 
@@ -27,7 +38,13 @@ def removes_lines(policy: Policy) -> bool:
     return not policy.HasField("mask")
 
 
+def names_compacted(topic_name: str, image: Image) -> bool:
+    """True if a compacted topic has this name."""
+    topic = image.topic(topic_name)
+    return topic is not None and is_compacted(topic)
+
+
 def is_compacted(topic: TopicState) -> bool:
-    """True for a topic that holds state. A masked key would merge the values of different keys, and
-    a dropped record would leave an old value in force."""
+    """True for a topic that holds state. Drops and samples skip it, because a removed record would
+    leave an old value in force."""
     return settings(topic.configs, {}).cleanup_compact

@@ -1,4 +1,4 @@
-"""The state of metadata versions 16 and 17 that a single, healthy node's data folder lacks."""
+"""The state of metadata versions 16 to 18 that a single, healthy node's data folder lacks."""
 
 from pathlib import Path
 
@@ -46,6 +46,12 @@ def test_a_stored_snapshot_keeps_whether_a_mask_passes_binary_records():
     policies = golden_image("version-17-pass-binary.hex").catalog.policies
     passing = {name: record.policy.mask.pass_binary for name, record in policies.items()}
     assert passing == {"passing": True, "rejecting": False}
+
+
+def test_a_stored_snapshot_keeps_whether_a_mask_covers_compacted_topics():
+    policies = golden_image("version-18-compacted-masks.hex").catalog.policies
+    covering = {name: record.covers_compacted for name, record in policies.items()}
+    assert covering == {"new": True, "old": False}
 
 
 def test_a_stored_snapshot_keeps_whether_the_cluster_was_upgraded():

@@ -29,7 +29,8 @@ type Policy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 100 ASCII letters, digits, dots, underscores and hyphens. Unique in the cluster.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As in `SearchRequest`. At least one entry is required. A policy never applies to compacted or internal topics.
+	// As in `SearchRequest`. At least one entry is required. Drops and samples skip compacted topics, and all
+	// policies skip internal ones. In a compacted topic, a mask changes no key: it rejects such a record, unless that is a tombstone.
 	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
 	// A query that selects the lines. Empty: all lines of the topics. For a drop or a sample, it must hold both with and without the values
 	// that a line only mentions. For a mask, either suffices.
@@ -167,11 +168,11 @@ type MaskAction struct {
 	Regexes []string `protobuf:"bytes,3,rep,name=regexes,proto3" json:"regexes,omitempty"`
 	// Append a keyed hash of the value to the replacement. The policy keeps its key until it is deleted.
 	Hash bool `protobuf:"varint,4,opt,name=hash,proto3" json:"hash,omitempty"`
-	// A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
+	// A replacement would corrupt a binary key, value or header. If the mask matches one, or a secret's name in it, the record is rejected
 	// with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked.
 	//
-	// A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
-	// other than whitespace and escape.
+	// A part is binary if it has a schema registry's prefix or header, has a control byte other than whitespace and escape, or is Protobuf,
+	// MessagePack or CBOR. In a log topic, a match in a part without such a prefix or header is overwritten with asterisks instead.
 	PassBinary    bool `protobuf:"varint,5,opt,name=pass_binary,json=passBinary,proto3" json:"pass_binary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -338,11 +339,10 @@ type StoredPolicy struct {
 	Editable bool `protobuf:"varint,4,opt,name=editable,proto3" json:"editable,omitempty"`
 	// The sum over the topics that the caller may describe, since each broker last started.
 	Counts *PolicyCounts `protobuf:"bytes,5,opt,name=counts,proto3" json:"counts,omitempty"`
-	// The compacted topics that the policy names, and therefore skips.
+	// The compacted topics that the policy names but skips, because it is a drop, a sample or an unconfirmed mask.
 	SkippedTopics []string `protobuf:"bytes,6,rep,name=skipped_topics,json=skippedTopics,proto3" json:"skipped_topics,omitempty"`
-	// True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
-	// reasons. Until it is confirmed or gets another condition, a drop or a sample keeps every line, and a mask ignores the
-	// changed part of its condition.
+	// True for a policy from an earlier version whose effect would change. `risks` gives the reasons. Until it is confirmed, a drop or a
+	// sample keeps every line, and a mask skips compacted topics and ignores the changed part of its condition.
 	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// Increases with every change, also if the policy is deleted and recreated.
 	Revision uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -455,7 +455,7 @@ type PolicyCounts struct {
 	SizeBytes uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// The number of records with `level>=error` that the current definition has removed in the last 15 minutes.
 	RecentErrorLines uint64 `protobuf:"varint,3,opt,name=recent_error_lines,json=recentErrorLines,proto3" json:"recent_error_lines,omitempty"`
-	// The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts.
+	// The number of records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts.
 	RecentRejectedRecords uint64 `protobuf:"varint,4,opt,name=recent_rejected_records,json=recentRejectedRecords,proto3" json:"recent_rejected_records,omitempty"`
 	// The number of records that the current definition has stored with an unmasked binary part in the last 15 minutes.
 	RecentPassedRecords uint64 `protobuf:"varint,5,opt,name=recent_passed_records,json=recentPassedRecords,proto3" json:"recent_passed_records,omitempty"`
@@ -537,7 +537,8 @@ type ApplyPoliciesRequest struct {
 	CreateOnly bool `protobuf:"varint,2,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	// Report the changes without making them.
 	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	// Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect.
+	// Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. This also extends an earlier version's
+	// mask to the compacted topics that it will select later.
 	Confirm bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The revision on which each change is based, by name. The request fails with VERSION_CONFLICT if such a policy has been changed or
 	// deleted since. Zero or no entry: no condition.
@@ -1018,8 +1019,8 @@ type TestPolicyResponse struct {
 	// The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
 	// of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
 	Risks []string `protobuf:"bytes,8,rep,name=risks,proto3" json:"risks,omitempty"`
-	// The number of affected lines in which a mask matches a binary part, so that it would reject or pass them. Of stored lines, only the
-	// newest are examined, so there may be more. A warning reports them too.
+	// The number of affected lines in which a mask matches a binary part or a compacted topic's key, so that it would reject or pass them.
+	// Of stored lines, only the newest are examined, so there may be more. A warning reports them too.
 	BinaryRecords uint64 `protobuf:"varint,9,opt,name=binary_records,json=binaryRecords,proto3" json:"binary_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -41,7 +41,9 @@ class Policy(_message.Message):
     """
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """As in `SearchRequest`. At least one entry is required. A policy never applies to compacted or internal topics."""
+        """As in `SearchRequest`. At least one entry is required. Drops and samples skip compacted topics, and all
+        policies skip internal ones. In a compacted topic, a mask changes no key: it rejects such a record, unless that is a tombstone.
+        """
 
     @_builtins.property
     def mask(self) -> Global___MaskAction:
@@ -89,11 +91,11 @@ class MaskAction(_message.Message):
     hash: _builtins.bool
     """Append a keyed hash of the value to the replacement. The policy keeps its key until it is deleted."""
     pass_binary: _builtins.bool
-    """A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
+    """A replacement would corrupt a binary key, value or header. If the mask matches one, or a secret's name in it, the record is rejected
     with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked.
 
-    A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
-    other than whitespace and escape.
+    A part is binary if it has a schema registry's prefix or header, has a control byte other than whitespace and escape, or is Protobuf,
+    MessagePack or CBOR. In a log topic, a match in a part without such a prefix or header is overwritten with asterisks instead.
     """
     @_builtins.property
     def detectors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -185,9 +187,8 @@ class StoredPolicy(_message.Message):
     editable: _builtins.bool
     """True if the caller may change and delete the policy."""
     unconfirmed: _builtins.bool
-    """True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
-    reasons. Until it is confirmed or gets another condition, a drop or a sample keeps every line, and a mask ignores the
-    changed part of its condition.
+    """True for a policy from an earlier version whose effect would change. `risks` gives the reasons. Until it is confirmed, a drop or a
+    sample keeps every line, and a mask skips compacted topics and ignores the changed part of its condition.
     """
     revision: _builtins.int
     """Increases with every change, also if the policy is deleted and recreated."""
@@ -201,7 +202,7 @@ class StoredPolicy(_message.Message):
 
     @_builtins.property
     def skipped_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The compacted topics that the policy names, and therefore skips."""
+        """The compacted topics that the policy names but skips, because it is a drop, a sample or an unconfirmed mask."""
 
     @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -248,7 +249,7 @@ class PolicyCounts(_message.Message):
     recent_error_lines: _builtins.int
     """The number of records with `level>=error` that the current definition has removed in the last 15 minutes."""
     recent_rejected_records: _builtins.int
-    """The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts."""
+    """The number of records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts."""
     recent_passed_records: _builtins.int
     """The number of records that the current definition has stored with an unmasked binary part in the last 15 minutes."""
     def __init__(
@@ -304,7 +305,9 @@ class ApplyPoliciesRequest(_message.Message):
     validate_only: _builtins.bool
     """Report the changes without making them."""
     confirm: _builtins.bool
-    """Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect."""
+    """Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. This also extends an earlier version's
+    mask to the compacted topics that it will select later.
+    """
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___Policy]:
         """The definitions."""
@@ -552,8 +555,8 @@ class TestPolicyResponse(_message.Message):
     suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
     """
     binary_records: _builtins.int
-    """The number of affected lines in which a mask matches a binary part, so that it would reject or pass them. Of stored lines, only the
-    newest are examined, so there may be more. A warning reports them too.
+    """The number of affected lines in which a mask matches a binary part or a compacted topic's key, so that it would reject or pass them.
+    Of stored lines, only the newest are examined, so there may be more. A warning reports them too.
     """
     @_builtins.property
     def examples(self) -> _containers.RepeatedCompositeFieldContainer[Global___PolicyExample]:

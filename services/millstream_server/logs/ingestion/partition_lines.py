@@ -43,8 +43,7 @@ class PartitionLines(Struct):
         names = b"".join(self.headers.names)
         if binary.KEY_SCHEMA_NAME in names or binary.VALUE_SCHEMA_NAME in names:
             return True
-        parts = b"\n".join([*self.values, *filter(None, self.keys), *self.headers.values])
-        return binary.may_have_binary(parts, is_log_topic=False)
+        return binary.has_binary([*self.values, *filter(None, self.keys), *self.headers.values])
 
     def payload(self, timestamp_deltas_ms: Sequence[int] | None) -> tuple[bytes, ...]:
         """Return the payload of a batch with these lines, in pieces."""

@@ -1,11 +1,12 @@
 """Decides which parts of a record are binary. No I/O.
 
-A mask may change only a value whose structure it understands. In a binary format, a replacement
-would contradict the lengths around it, so that other fields decode wrongly or not at all.
+In a binary format, a replacement would contradict the lengths around it, so that other fields
+decode wrongly or not at all. A log line may have any stray bytes, and must not be rejected for
+them. A part that is binary only outside of log topics is therefore overwritten in place there.
 """
 
 import re
-from collections.abc import Container
+from collections.abc import Container, Sequence
 
 from millstream.record.reserved_headers import RESERVED_HEADERS
 from millstream.record.schema_ids import (
@@ -13,16 +14,24 @@ from millstream.record.schema_ids import (
     VALUE_SCHEMA_HEADER,
     has_prefix,
 )
+from millstream_server.logs.masking.binary_formats import strings_in
 
 KEY_SCHEMA_NAME = KEY_SCHEMA_HEADER.encode()
 VALUE_SCHEMA_NAME = VALUE_SCHEMA_HEADER.encode()
 
 #: All control bytes but whitespace, and the escape that begins a terminal's colors.
 CONTROL_BYTES = bytes({*range(0x20), 0x7F} - set(b"\t\n\v\f\r\x1b"))
+#: A run of UTF-8 without control bytes. It may have several strings, and the bytes between them.
+TEXT_RUN = re.compile(
+    rb"(?:[\t-\r\x1b -~]++|[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}"
+    rb"|[\xf0-\xf4][\x80-\xbf]{3})++"
+)
 # These are control bytes in Latin-1, and begin no character in UTF-8. They begin a small map or
 # array in MessagePack, whose strings need no other control byte.
-_LEADING_CONTROL = re.compile(rb"[\x80-\x9f]")
-_LATER_LEADING_CONTROL = re.compile(b"\n" + _LEADING_CONTROL.pattern)
+_LEADING_CONTROLS = frozenset(bytes([byte]) for byte in range(0x80, 0xA0))
+# These begin text, but also Protobuf's first field, a map of CBOR, or a string of MessagePack.
+_FORMAT_STARTS = frozenset(bytes([byte]) for byte in (0x0A, *range(0xA0, 0xC0), 0xD9))
+_BINARY_STARTS = _LEADING_CONTROLS | _FORMAT_STARTS
 # Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
 # has the id 0), text after one or two stray zeros, and big-endian UTF-16.
 _TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
@@ -43,10 +52,10 @@ _RESERVED_NAMES = frozenset(name.encode() for name in RESERVED_HEADERS)
 
 
 def is_binary(data: bytes, *, is_log_topic: bool) -> bool:
-    """True if the bytes alone show that they are binary. A log line may have any stray bytes, so in
-    a log topic only a schema's prefix counts. Most bytes above 127 may be text in some encoding."""
+    """True if the bytes alone show that they are binary. In a log topic, only a schema's prefix
+    counts. Most bytes above 127 may be text in some encoding."""
     if not is_log_topic:
-        return _has_control_bytes(data) or _LEADING_CONTROL.match(data) is not None
+        return has_controls(data) or (data[:1] in _FORMAT_STARTS and strings_in(data) is not None)
     return has_prefix(data) and not _is_text_after_zeros(data)
 
 
@@ -66,11 +75,16 @@ def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
     return name not in _RESERVED_NAMES and is_binary(value, is_log_topic=is_log_topic)
 
 
-def may_have_binary(lines: bytes, *, is_log_topic: bool) -> bool:
-    """False if ``is_binary`` is False for each of some parts, which are joined by line feeds."""
-    if is_log_topic:
-        return b"\0" in lines
-    return is_binary(lines, is_log_topic=False) or _LATER_LEADING_CONTROL.search(lines) is not None
+def has_binary(parts: Sequence[bytes]) -> bool:
+    """True if the bytes of any part show that it is binary outside of log topics."""
+    return _has_control_bytes(b"".join(parts)) or any(
+        is_binary(part, is_log_topic=False) for part in parts if part[:1] in _BINARY_STARTS
+    )
+
+
+def has_controls(data: bytes) -> bool:
+    """True if data is binary outside of log topics, whatever its format is."""
+    return data[:1] in _LEADING_CONTROLS or _has_control_bytes(data)
 
 
 def header_part(name: bytes) -> str:

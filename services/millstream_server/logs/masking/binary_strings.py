@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from millstream.record.schema_ids import PREFIX_BYTES, has_prefix
 from millstream.shared.varints import read_varint
+from millstream_server.logs.masking.binary import TEXT_RUN
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.escapes import HIDING_ESCAPE, LEVELS_MAX, unescaped
 from millstream_server.logs.masking.expressions import (
@@ -32,13 +33,10 @@ from millstream_server.logs.masking.names import MaskedNames
 from millstream_server.logs.masking.secret_values import is_key, is_password
 from millstream_server.logs.masking.table import NAMES
 
-# A run of UTF-8 without control bytes. It may have several strings, and the bytes between them.
-_RUN = re.compile(
-    rb"(?:[\t-\r\x1b -~]++|[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}"
-    rb"|[\xf0-\xf4][\x80-\xbf]{3})++"
-)
 _VARINT = re.compile(rb"[\x80-\xff]{1,3}[\0-\x7f]\Z")
+_RARE_IN_TEXT = re.compile(rb"[\v\f]|\x1b(?!\[)")
 _PREFIX_BYTES_MAX = 4
+_INTEGER_BYTES_MAX = 8
 _SHORT_STRING_BYTES_MAX = 127
 _SECRET_BYTES_MIN = 3
 # This bounds the time for one part to seconds. Data with more doubtful strings counts as a secret.
@@ -87,7 +85,7 @@ class BinaryStringFinder:
 
     def find(self, data: bytes) -> Iterator[Finding]:
         """Yield the secrets that a search of the whole data may miss. They may repeat."""
-        if _is_json(data):
+        if is_json(data):
             return
         for count, ((start, end), ids) in enumerate(self._strings(data)):
             if count == _STRINGS_MAX:
@@ -97,9 +95,21 @@ class BinaryStringFinder:
                 if not ids.have(secret) and not self._is_harmless(secret, data, start, end):
                     yield secret
 
+    def framed(self, data: bytes) -> Iterator[Finding]:
+        """Yield the secrets whose bounds the lengths confirm: those that are a whole string, and
+        those in a string that ends before a binary byte."""
+        for run in TEXT_RUN.finditer(data):
+            if not (self._finder.may_find(run[0]) or self._hits(run[0])):
+                continue
+            for start, end in _framed_strings(data, run.span()):
+                is_closed = end == run.end() < len(data)
+                for secret in self._secrets(data[start:end], start):
+                    if is_closed or (secret.start, secret.end) == (start, end):
+                        yield secret
+
     def _strings(self, data: bytes) -> Iterator[tuple[Span, _LongIds]]:
         """Yield each possible string that may have a secret, with the long ids around it."""
-        for run in _RUN.finditer(data) if self._hits(data) else ():
+        for run in TEXT_RUN.finditer(data) if self._hits(data) else ():
             first, last = run.span()
             if last - first < _SECRET_BYTES_MIN or not (hits := self._hits(run[0], first)):
                 continue
@@ -137,7 +147,7 @@ class BinaryStringFinder:
         return not is_whole and is_found(adjacent) and not is_found(before)
 
 
-def _is_json(data: bytes) -> bool:
+def is_json(data: bytes) -> bool:
     """True for an object or an array with a JSON Schema. Its strings have delimiters."""
     payload = (data[PREFIX_BYTES:] if has_prefix(data) else data).strip()
     return payload.startswith((b"{", b"[")) and json_spans(payload) == [(0, len(payload))]
@@ -159,6 +169,48 @@ def _strings_at(data: bytes, run: Span, hits: list[Span]) -> Iterator[Span]:
                 if hit_start < start + length <= last:
                     yield start, start + length
         position = max(position, hit_end)
+
+
+def _framed_strings(data: bytes, run: Span) -> Iterator[Span]:
+    """Yield the possible strings at the start of a run or after a byte that is rare in text, and
+    further strings of Avro if they fill the rest of the run."""
+    first, last = run
+    starts = [*range(first, min(first + _TAG_AND_LENGTH_BYTES + 1, last))]
+    starts += (rare.end() for rare in _RARE_IN_TEXT.finditer(data, starts[-1], last))
+    for start in starts:
+        for length in _framing_lengths(data, start, first):
+            if not start < (end := start + length) <= last:
+                continue
+            yield start, end
+            further: list[Span] = []
+            while start <= first + 1 and end < last and not data[end] % 2:
+                further.append((end + 1, end := end + 1 + data[end] // 2))
+            if further and end == last:
+                yield from further
+                return
+
+
+def _framing_lengths(data: bytes, start: int, first: int) -> set[int]:
+    """Return the lengths before a position in a run. A false one would leave a part of a
+    secret, so a printable byte counts only as the first one of its run."""
+    if not start:
+        return set()
+    byte = data[start - 1]
+    if not byte:
+        padded = padded_length(data, start)
+        return {padded, padded - 1}  # BSON counts a final zero.
+    if start == first or byte < 0x20:
+        return {*_short_lengths(data, start), *_long_lengths(data, start)}
+    if start > first + 1:
+        return set()
+    avro = set() if byte % 2 else {byte // 2}
+    return avro | {byte} if first else avro
+
+
+def padded_length(data: bytes, start: int) -> int:
+    """Return the length that the bytes before a position stand for as a small little-endian
+    integer of any size."""
+    return int.from_bytes(data[max(start - _INTEGER_BYTES_MAX, 0) : start].rstrip(b"\0")[-1:])
 
 
 def _short_lengths(data: bytes, start: int) -> Iterator[int]:

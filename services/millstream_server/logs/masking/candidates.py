@@ -6,6 +6,7 @@ Most masks leave most columns as they are, so the masks of a topic share these f
 import weakref
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -13,7 +14,7 @@ import pyarrow as pa
 
 from millstream_server.logs.columns import buffers
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.masking.binary import may_have_binary
+from millstream_server.logs.masking.binary import has_binary
 
 # A hint such as ``a[^z]*`` may run through all later items, so one search covers only this many.
 _SEARCHED_ITEMS_MAX = 64
@@ -31,9 +32,10 @@ class JoinedItems:
         bounds = buffers.strings_of(array).bounds
         self._starts = (bounds - bounds[0] + np.arange(len(bounds))).tolist()
 
-    def may_have_binary(self, *, is_log_topic: bool) -> bool:
-        """False if the bytes of no item show that it is binary."""
-        return may_have_binary(self._data, is_log_topic=is_log_topic)
+    @cached_property
+    def has_binary(self) -> bool:
+        """True if the bytes of any item show that it is binary outside of log topics."""
+        return has_binary(self.items)
 
     def candidates(self, hints: Iterable[Any]) -> Booleans:
         """Return the items in which a match of any hint starts."""

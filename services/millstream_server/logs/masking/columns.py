@@ -5,7 +5,7 @@ Python then reads only the *candidates*, which are the items with a hint. Header
 distinct one is read once.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -17,16 +17,9 @@ from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.formats.headers import Headers
-from millstream_server.logs.masking.binary import (
-    KEY_SCHEMA_NAME,
-    VALUE_SCHEMA_NAME,
-    header_part,
-    is_binary_header,
-    is_binary_key,
-    is_binary_value,
-)
+from millstream_server.logs.masking.binary import KEY_SCHEMA_NAME, VALUE_SCHEMA_NAME, header_part
 from millstream_server.logs.masking.candidates import EncodedHeaders, JoinedItems, form_of
-from millstream_server.logs.masking.records import RecordMask, record_mask
+from millstream_server.logs.masking.records import RecordMask, StoredPart, record_mask
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 
@@ -43,7 +36,7 @@ class MaskedRows(NamedTuple):
     """The rows in which a mask has found secrets. A row may be in both sets."""
 
     is_changed: Booleans
-    #: The rows with a secret in a binary part, which stays as it is, and the first such part.
+    #: The rows with a secret that remains in a binary part, and the first such part.
     binary_parts: dict[int, str]
 
 
@@ -69,20 +62,23 @@ def mask_columns(
         for row in np.flatnonzero(is_selected & _key_candidates(mask, columns.keys)).tolist():
             if (key := mask.masked_key(keys[row], may_grow=may_grow)) != keys[row]:
                 new_keys[row] = key
-    schema_names = _schema_names(columns.headers)
-    for part, array, changed, is_binary in (
-        ("value", columns.values, new_values, is_binary_value),
-        ("key", columns.keys, new_keys, is_binary_key),
+    names = _schema_names(columns.headers)
+    headers_at = cache(lambda: HeaderSets.from_arrow(columns.headers).at)
+
+    def stored_value(row: int, sent: bytes, masked: bytes) -> StoredPart:
+        own = headers_at()(row) if mask.needs_headers else ()
+        return mask.stored_value(sent, masked, names.get(row, ()), own, is_log_topic=is_log_topic)
+
+    def stored_key(row: int, sent: bytes, masked: bytes) -> StoredPart:
+        return mask.stored_key(sent, masked, names.get(row, ()), is_log_topic=is_log_topic)
+
+    for part, array, changed, stored in (
+        ("value", columns.values, new_values, stored_value),
+        ("key", columns.keys, new_keys, stored_key),
     ):
-        if array.null_count == len(array):
-            continue
-        joined = form_of(array, JoinedItems)
-        may_hide = _binary_candidates(mask, joined, bool(schema_names), is_log_topic=is_log_topic)
-        for row in {*changed, *np.flatnonzero(is_selected & may_hide).tolist()}:
-            item = joined.items[row]
-            if is_binary(item, schema_names.get(row, ()), is_log_topic=is_log_topic) and (
-                changed.pop(row, None) is not None or mask.has_hidden_secret(item)
-            ):
+        if array.null_count < len(array):
+            joined = form_of(array, JoinedItems)
+            for row in _correct_binary(mask, joined, is_selected, changed, stored, bool(names)):
                 found.binary_parts.setdefault(row, part)
     headers, header_rows, binary_headers = _masked_headers(
         mask, columns.headers, is_selected, may_grow=may_grow, is_log_topic=is_log_topic
@@ -92,6 +88,30 @@ def mask_columns(
         found.binary_parts.setdefault(row, part)
     values = _with_items(columns.values, new_values)
     return RecordColumns(_with_items(columns.keys, new_keys), values, headers), found
+
+
+def _correct_binary(
+    mask: RecordMask,
+    joined: JoinedItems,
+    is_selected: Booleans,
+    changed: dict[int, bytes],
+    stored: Callable[[int, bytes, bytes], StoredPart],
+    has_schemas: bool,
+) -> list[int]:
+    """Correct ``changed`` for the binary items, which it has masked as text. Return the rows in
+    which a secret remains."""
+    if not (has_schemas or joined.has_binary):
+        return []
+    may_hide = _binary_candidates(mask, joined, has_schemas)
+    rows = []
+    for row in {*changed, *np.flatnonzero(is_selected & may_hide).tolist()}:
+        sent = joined.items[row]
+        data, has_secret = stored(row, sent, changed.pop(row, sent))
+        if data != sent:
+            changed[row] = data
+        if has_secret:
+            rows.append(row)
+    return rows
 
 
 def _value_candidates(mask: RecordMask, values: pa.Array) -> Booleans:
@@ -118,22 +138,19 @@ def possible_matches(
     has_schemas = bool(_schema_names(header_sets))
     for array in (keys, values):
         joined = form_of(array, JoinedItems)
-        is_possible |= _binary_candidates(mask, joined, has_schemas, is_log_topic=False)
+        is_possible |= _binary_candidates(mask, joined, has_schemas)
     return is_possible
 
 
 def stored_candidates(mask: RecordMask, parts: pa.Array) -> Booleans:
     """Return the keys or values with a schema whose stored bytes may have a secret."""
-    hints = [*mask.value_hints, *([mask.binary_strings.hint] if mask.binary_strings else [])]
-    return form_of(parts, JoinedItems).candidates(hints)
+    return form_of(parts, JoinedItems).candidates([*mask.value_hints, *mask.binary.hints])
 
 
-def _binary_candidates(
-    mask: RecordMask, items: JoinedItems, has_schemas: bool, *, is_log_topic: bool
-) -> Booleans:
+def _binary_candidates(mask: RecordMask, items: JoinedItems, has_schemas: bool) -> Booleans:
     """Return the items that may hide a secret if they are binary. Text needs no second search."""
-    if mask.binary_strings and (has_schemas or items.may_have_binary(is_log_topic=is_log_topic)):
-        return items.candidates([mask.binary_strings.hint])
+    if has_schemas or items.has_binary:
+        return items.candidates(mask.binary.hints)
     return np.zeros(len(items.items), bool)
 
 
@@ -168,12 +185,12 @@ def _with_items(array: pa.Array, changed: Mapping[int, bytes]) -> pa.Array:
 
 
 def _strings_with(array: pa.Array, changed: Mapping[int, bytes]) -> Strings:
-    """Return the items of an array, with other bytes at some ascending indexes."""
+    """Return the items of an array, with other bytes at some indexes."""
     bounds, data, is_null = strings_of(array)
     positions = bounds.tolist()
     pieces: list[bytes | memoryview] = []
     position = positions[0]
-    for index, item in changed.items():
+    for index, item in sorted(changed.items()):
         pieces += (data[position : positions[index]], item)
         position = positions[index + 1]
     pieces.append(data[position : positions[-1]])
@@ -193,7 +210,7 @@ def _masked_headers(
     is_named = np.array([mask.header_name_match(name) is not None for name in names], bool)
     is_candidate = (is_named | headers.names.candidates(mask.finder.hints))[headers.name_codes]
     is_candidate |= headers.values.candidates(mask.finder.hints)[headers.value_codes]
-    may_hide = _binary_candidates(mask, headers.values, False, is_log_topic=is_log_topic)
+    may_hide = _binary_candidates(mask, headers.values, has_schemas=False)
     is_candidate |= may_hide[headers.value_codes]
     if not is_candidate.any():
         return column, [], []
@@ -201,7 +218,7 @@ def _masked_headers(
     indexes = np.flatnonzero(is_candidate & is_selected[rows])
     codes = np.column_stack([indexes, headers.name_codes[indexes], headers.value_codes[indexes]])
     masked_header = cache(partial(mask.masked_header, may_grow=may_grow))
-    has_hidden_secret = cache(mask.has_hidden_secret)
+    stored_header = cache(partial(mask.stored_header, is_log_topic=is_log_topic))
     new_names = {}
     new_values = {}
     binary = []
@@ -210,10 +227,10 @@ def _masked_headers(
         if name != names[name_code]:
             new_names[index] = name
         sent = values[value_code]
-        if is_binary_header(names[name_code], sent, is_log_topic=is_log_topic):
-            if value != sent or has_hidden_secret(sent):
-                binary.append((int(rows[index]), header_part(name)))
-        elif value != sent:
+        value, has_secret = stored_header(names[name_code], sent, value)
+        if has_secret:
+            binary.append((int(rows[index]), header_part(name)))
+        if value != sent:
             new_values[index] = value
     if not new_names and not new_values:
         return column, [], binary

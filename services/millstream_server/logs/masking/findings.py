@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from millstream_server.logs.masking.binary import CONTROL_BYTES
 from millstream_server.logs.masking.escapes import Unescaped
 from millstream_server.logs.masking.expressions import Span
 from millstream_server.logs.masking.replacements import (
@@ -14,7 +15,11 @@ from millstream_server.logs.masking.rule import MaskRule
 
 Encoder = Callable[[bytes], bytes]
 
+#: A replacement can turn its neighbour into a secret, as in 4111111111111111ann@example.com.
+PASSES_MAX = 8
 _FILLER_LENGTH_MAX = 3
+# A control byte within a secret is more likely a tag or a length than a part of it.
+_FILLED = bytes(byte if byte in CONTROL_BYTES else FILLER[0] for byte in range(256))
 # Replaces a number that is too short for a quoted filler.
 _SHORT_NUMBER = b"0"
 
@@ -75,6 +80,22 @@ def replaced(rule: MaskRule, text: bytes, findings: Iterable[Finding], *, may_gr
         position = max(position, finding.end)
     pieces.append(text[position:])
     return b"".join(pieces)
+
+
+def overwritten(data: bytes, findings: Iterable[Finding]) -> bytes:
+    """Return data of the same size, with fillers instead of the findings. JSON stays valid."""
+    result = bytearray(data)
+    position = 0
+    for finding in sorted(findings, key=lambda each: (each.start, -each.end, not each.quote)):
+        start, end = max(finding.start, position), finding.end
+        if start == finding.start and finding.quote:
+            filler = _spelled(finding, FILLER * (end - start - len(_spelled(finding, b""))))
+            is_short = FILLER not in filler
+            result[start:end] = _SHORT_NUMBER.ljust(end - start) if is_short else filler
+        elif start < end:
+            result[start:end] = data[start:end].translate(_FILLED)
+        position = max(position, end)
+    return bytes(result)
 
 
 def _spelled(finding: Finding, replacement: bytes) -> bytes:

@@ -11,7 +11,7 @@ from millstream_server.logs.masking.expressions import Span, compile_hint, compi
 from millstream_server.logs.masking.literals import CALL
 from millstream_server.logs.masking.pair_syntax import SEPARATOR, pair_hint
 from millstream_server.logs.masking.replacements import unmasked_parts
-from millstream_server.logs.masking.secret_values import is_token
+from millstream_server.logs.masking.secret_values import RANDOM_HINT, is_token
 from millstream_server.logs.masking.table import SecretNames
 
 _NOTHING = "(?!)"
@@ -26,6 +26,8 @@ _FIELD_START = r"(?:(?<!\w)(?<!\w-)|(?<=%5B))"
 _WORD_START = r"(?:(?<![a-z])|(?-i:(?=[A-Z][a-z])))"
 _FLAG_PREFIX = re.compile(rb"(?i)(?<![a-z])(?:has|is|uses?|needs?|requires?|show)[_-]?\Z")
 _FLAG_BYTES_MAX = 16
+# A binary value follows its tag and its length.
+_RANDOM_VALUE = rf"(?s:.{{0,8}}?)({RANDOM_HINT}[\w.~+/=%:|!-]*+)"
 
 
 class MaskedNames:
@@ -53,6 +55,9 @@ class MaskedNames:
         hints = [pair_hint(_hint_of(each), each.value_hint) for each in secrets if each.value_hint]
         #: An RE2 expression that finds these names before their values. Empty if there are none.
         self.hint = "|".join([pair_hint("|".join(every)), *hints]) if every else ""
+        bare = "|".join([*own, *parents, *map(_endings_of, secrets)])
+        #: Like ``hint``, for the names alone.
+        self.bare_hint = bare and f"(?i:{bare})"
         self._has_fields = bool(fields)
         # Most names are ruled out by their last letters, which is much faster than a search.
         words = [word for each in secrets for word in f"{each.endings} {each.suffixes}".split()]
@@ -92,6 +97,17 @@ class MaskedNames:
         return secret.accepts(ending, value) or any(
             is_token(ending, item) and secret.accepts(ending, item) for item in items
         )
+
+    def may_name_secret(self, name: re.Match[bytes], following: bytes) -> bool:
+        """True if a name in binary data is that of a secret. A frequent name such as ``session``
+        is one only if the following bytes begin with a random value."""
+        if self.is_field(name):
+            return True
+        secret = self._secret_of(name)
+        if secret is None or not secret.value_hint:
+            return secret is not None
+        value = compiled(_RANDOM_VALUE).match(following)
+        return value is not None and self.masks(name, value[1])
 
     def parts(self, name: re.Match[bytes], value: bytes) -> list[Span]:
         """Return the secrets in a value that is not masked as a whole, such as its cookies."""

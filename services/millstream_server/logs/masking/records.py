@@ -1,8 +1,8 @@
 """Masks the parts of one record: its key, its value and its headers."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from functools import lru_cache
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from millstream.record.reserved_headers import (
@@ -14,15 +14,18 @@ from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.formats.table import ALIASES
 from millstream_server.logs.masking.binary import (
     CONTROL_BYTES,
+    KEY_SCHEMA_NAME,
+    VALUE_SCHEMA_NAME,
+    has_controls,
     header_part,
     is_binary_header,
     is_binary_key,
     is_binary_value,
 )
-from millstream_server.logs.masking.binary_strings import BinaryStringFinder
+from millstream_server.logs.masking.binary_parts import BinaryMask, is_overwritten
 from millstream_server.logs.masking.celery_envelopes import outside_reserved_members
 from millstream_server.logs.masking.finder import finder_for
-from millstream_server.logs.masking.findings import Finding, findings_at, replaced
+from millstream_server.logs.masking.findings import PASSES_MAX, Finding, findings_at, replaced
 from millstream_server.logs.masking.format_fields import FormatFields
 from millstream_server.logs.masking.json_text import may_have_json
 from millstream_server.logs.masking.rule import MaskRule
@@ -33,8 +36,6 @@ RawHeader = tuple[bytes, bytes | None]
 # In a query, these names stand for the record's key and for its headers.
 _KEY_FIELD = "key"
 _HEADER_PREFIX = b"headers."
-#: A replacement can turn its neighbour into a secret, as in 4111111111111111ann@example.com.
-PASSES_MAX = 8
 _NOT_PLAIN = CONTROL_BYTES + b"\x1b\\%"
 
 
@@ -50,6 +51,14 @@ class RawRecord(NamedTuple):
         return [(name.decode("utf-8", errors), value) for name, value in self.headers]
 
 
+class StoredPart(NamedTuple):
+    """A key, a value or the value of a header, after a mask."""
+
+    data: bytes
+    #: True if it is binary, and still has a secret.
+    has_secret: bool
+
+
 class RecordMask:
     """A mask that is ready for the records of one topic."""
 
@@ -58,10 +67,7 @@ class RecordMask:
         # A query for ``host`` also finds ``hostname``, so both must be masked.
         names = [name for field in rule.fields for name in (field, *ALIASES.get(field, ()))]
         self.finder = finder_for(rule.detectors, tuple(names), rule.regexes)
-        #: None if the mask has only regular expressions, which define their own boundaries.
-        self.binary_strings = (
-            BinaryStringFinder(rule.detectors, tuple(names)) if rule.detectors or names else None
-        )
+        self.binary = BinaryMask(rule.detectors, tuple(names), rule.regexes)
         self._format_fields = FormatFields(rule.fields, parsers)
         #: Like the hints of the finder, for the value of a record.
         self.value_hints = [*self.finder.hints, *filter(None, [self._format_fields.hint])]
@@ -70,7 +76,7 @@ class RecordMask:
         self.masks_whole_key = _KEY_FIELD in rule.fields
 
     def masked_records(self, records: Sequence[RawRecord], *, may_grow: bool) -> list[RawRecord]:
-        """Return a few records without secrets, as ``mask_columns`` does for many."""
+        """Mask all parts of a few records as text, for ``stored_record``."""
         distinct = {header for record in records for header in record.headers}
         new_headers = {}
         if self._may_change(distinct):
@@ -156,53 +162,111 @@ class RecordMask:
         """Return a match if the values of a header may be masked because of its name."""
         return self.finder.names.match(_HEADER_PREFIX + name)
 
-    def matched_binary_part(self, sent: RawRecord, masked: RawRecord, *, is_log_topic: bool) -> str:
-        """Return the name of the first binary part of a record that has a secret, or else ""."""
+    def stored_record(
+        self, sent: RawRecord, masked: RawRecord, *, is_log_topic: bool
+    ) -> tuple[RawRecord, str]:
+        """Return the record to store, as ``mask_columns`` does for many, and the name of its first
+        binary part that still has a secret, or else "". ``masked`` has been masked as text."""
         names = dict(sent.headers)
-        for part, old, new, is_binary in (
-            ("value", sent.value, masked.value, is_binary_value),
-            ("key", sent.key, masked.key, is_binary_key),
-        ):
-            if (
-                old
-                and is_binary(old, names, is_log_topic=is_log_topic)
-                and (new != old or self.has_hidden_secret(old))
-            ):
-                return part
+        key, value, _ = masked
+        parts = []
+        if sent.value:
+            own_headers = sent.text_headers() if self.needs_headers else ()
+            value, has_secret = self.stored_value(
+                sent.value, value or b"", names, own_headers, is_log_topic=is_log_topic
+            )
+            parts += ["value"] * has_secret
+        if sent.key:
+            key, has_secret = self.stored_key(
+                sent.key, key or b"", names, is_log_topic=is_log_topic
+            )
+            parts += ["key"] * has_secret
+        headers = []
         for (name, old), (new_name, new) in zip(sent.headers, masked.headers, strict=True):
-            if (
-                old
-                and is_binary_header(name, old, is_log_topic=is_log_topic)
-                and (new != old or self.has_hidden_secret(old))
-            ):
-                return header_part(new_name)
-        return ""
+            stored = self.stored_header(name, old or b"", new or b"", is_log_topic=is_log_topic)
+            headers.append((new_name, None if old is None else stored.data))
+            if stored.has_secret:
+                parts.append(header_part(new_name))
+        return RawRecord(key, value, headers), parts[0] if parts else ""
 
-    def has_hidden_secret(self, data: bytes) -> bool:
-        """True if a string in a binary part has a secret that masking it as text may miss."""
-        return self.binary_strings is not None and any(self.binary_strings.find(data))
+    def stored_value(
+        self,
+        sent: bytes,
+        masked: bytes,
+        names: Container[bytes],
+        headers: Headers,
+        *,
+        is_log_topic: bool,
+    ) -> StoredPart:
+        """Like ``stored_record``, for a value. ``names`` has the headers that name a schema."""
+        if not is_binary_value(sent, names, is_log_topic=False):
+            return StoredPart(masked, has_secret=False)
+        if is_binary_value(sent, names, is_log_topic=is_log_topic):
+            return self._unchanged(sent, masked)
+        return self._overwritten(sent, partial(self._in_value, headers=headers))
 
-    def secrets_in(self, key: bytes | None, value: bytes, headers: Headers) -> Iterator[bytes]:
-        """Yield the values that masking would replace in a record, or reject it for."""
-        yield from (finding.value for finding in self._findings(key or b"", value, headers))
-        if self.binary_strings:
-            for data in _binary_parts(key or b"", value, headers):
-                yield from (finding.value for finding in self.binary_strings.find(data))
+    def stored_key(
+        self, sent: bytes, masked: bytes, names: Container[bytes], *, is_log_topic: bool
+    ) -> StoredPart:
+        """Like ``stored_value``, for a key."""
+        if not is_binary_key(sent, names, is_log_topic=False):
+            return StoredPart(masked, has_secret=False)
+        if is_binary_key(sent, names, is_log_topic=is_log_topic):
+            return self._unchanged(sent, masked)
+        return self._overwritten(sent, self._in_key)
+
+    def stored_header(
+        self, name: bytes, sent: bytes, masked: bytes, *, is_log_topic: bool
+    ) -> StoredPart:
+        """Like ``stored_value``, for the value of a header."""
+        if not is_binary_header(name, sent, is_log_topic=False):
+            return StoredPart(masked, has_secret=False)
+        if is_binary_header(name, sent, is_log_topic=is_log_topic):
+            return self._unchanged(sent, masked)
+        return self._overwritten(sent, partial(self._in_header, name))
+
+    def _unchanged(self, sent: bytes, masked: bytes) -> StoredPart:
+        return StoredPart(sent, masked != sent or self.binary.has_hidden_secret(sent))
+
+    def _overwritten(self, sent: bytes, find: Callable[[bytes], list[Finding]]) -> StoredPart:
+        data = self.binary.overwritten(sent, find)
+        return StoredPart(data, any(self.binary.names_in(data)))
+
+    def secrets_in(
+        self, key: bytes | None, value: bytes, headers: Headers, *, reads_formats: bool = True
+    ) -> Iterator[bytes]:
+        """Yield the values that masking would replace in a record, or reject it for. Without
+        ``reads_formats``, binary data has neither a known format nor the names of secrets."""
+        parts = list(_binary_parts(key or b"", value, headers))
+        for finding in self._findings(key or b"", value, headers):
+            if not (reads_formats and parts and is_overwritten(finding.value)):
+                yield finding.value
+        for data, has_schema in parts:
+            if reads_formats or has_schema or has_controls(data):
+                yield from (finding.value for finding in self.binary.in_guessed_strings(data))
+            if reads_formats:
+                yield from (finding.value for finding in self.binary.in_strings_and_names(data))
 
     def _findings(self, key: bytes, value: bytes, headers: Headers) -> Iterator[Finding]:
-        yield from self._in_text(value)
-        yield from self._format_fields_in(value, headers)
-        yield from _whole(key) if self.masks_whole_key else self._in_text(key)
-        for text, own_value in headers:
+        yield from self._in_value(value, headers)
+        yield from self._in_key(key)
+        for text, content in headers:
             name = text.encode(errors="replace")
-            content = own_value or b""
             if text not in RESERVED_HEADERS:
                 yield from self._in_text(name)
-            if not has_reserved_form(text, content):
-                if self._masks_whole(name, content):
-                    yield from _whole(content)
-                else:
-                    yield from self._named_parts(name, content) + self._in_text(content, text)
+            if not has_reserved_form(text, content or b""):
+                yield from self._in_header(name, content or b"")
+
+    def _in_value(self, value: bytes, headers: Headers) -> list[Finding]:
+        return self._in_text(value) + self._format_fields_in(value, headers)
+
+    def _in_key(self, key: bytes) -> list[Finding]:
+        return _whole(key) if self.masks_whole_key else self._in_text(key)
+
+    def _in_header(self, name: bytes, value: bytes) -> list[Finding]:
+        if self._masks_whole(name, value):
+            return _whole(value)
+        return self._named_parts(name, value) + self._in_text(value, name.decode(errors="replace"))
 
     def _format_fields_in(self, value: bytes, headers: Headers) -> list[Finding]:
         hint = self._format_fields.hint
@@ -232,34 +296,18 @@ def record_mask(rule: MaskRule, parsers: ParserSet) -> RecordMask:
     return RecordMask(rule, parsers)
 
 
-def with_binary_parts(sent: RawRecord, masked: RawRecord, *, is_log_topic: bool) -> RawRecord:
-    """Return a masked record with its binary parts as they were sent."""
-    key, value, headers = masked
-    names = dict(sent.headers)
-    if key != sent.key and is_binary_key(sent.key or b"", names, is_log_topic=is_log_topic):
-        key = sent.key
-    if value != sent.value and is_binary_value(sent.value or b"", names, is_log_topic=is_log_topic):
-        value = sent.value
-    if headers != sent.headers:
-        headers = [
-            (
-                new_name,
-                old if is_binary_header(name, old or b"", is_log_topic=is_log_topic) else new,
-            )
-            for (name, old), (new_name, new) in zip(sent.headers, headers, strict=True)
-        ]
-    return RawRecord(key, value, headers)
-
-
-def _binary_parts(key: bytes, value: bytes, headers: Headers) -> Iterator[bytes]:
-    """Yield the parts of a record that are binary in any kind of topic."""
+def _binary_parts(key: bytes, value: bytes, headers: Headers) -> Iterator[tuple[bytes, bool]]:
+    """Yield the parts of a record that are binary in any kind of topic, each with whether a header
+    names its schema."""
     pairs = [(name.encode(errors="replace"), content or b"") for name, content in headers]
     names = dict(pairs)
     if is_binary_value(value, names, is_log_topic=False):
-        yield value
+        yield value, VALUE_SCHEMA_NAME in names
     if is_binary_key(key, names, is_log_topic=False):
-        yield key
-    yield from (data for name, data in pairs if is_binary_header(name, data, is_log_topic=False))
+        yield key, KEY_SCHEMA_NAME in names
+    for name, data in pairs:
+        if is_binary_header(name, data, is_log_topic=False):
+            yield data, False
 
 
 def _is_plain(text: bytes) -> bool:

@@ -54,7 +54,9 @@ def mask_scalars(
             by_index[index] += _within(scalars[index], finding, text)
             index += 1
     tokens = {}
-    has_binary_match = any(each.opaque and mask.has_hidden_secret(each.opaque) for each in scalars)
+    has_binary_match = any(
+        mask.binary.has_hidden_secret(each.opaque) for each in scalars if each.opaque
+    )
     for index, own in by_index.items():
         scalar = scalars[index]
         if own and scalar.region is None:

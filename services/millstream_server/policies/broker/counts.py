@@ -111,7 +111,8 @@ class PolicyCounters(Collector):
         )
         yield _by_policy(
             "millstream_policy_rejected_records",
-            "Records that a mask has rejected, because it matches a binary part of them.",
+            "Records that a mask has rejected, because it matches a binary part of them, or their "
+            "key in a compacted topic.",
             self._rejected,
         )
         yield _by_policy(

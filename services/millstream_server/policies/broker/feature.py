@@ -19,6 +19,7 @@ from millstream_server.policies.binary_records import binary_findings, rejection
 from millstream_server.policies.broker.append_queue import AppendQueue
 from millstream_server.policies.broker.brokers import BROKER_POLICY_SERVICE, PolicyBrokers
 from millstream_server.policies.broker.counts import PolicyCounters
+from millstream_server.policies.compacted_topics import unmasked_findings
 from millstream_server.policies.definitions import current_rules
 from millstream_server.policies.dropped_errors import error_findings
 from millstream_server.policies.mask_checks import messages as mask_checks
@@ -184,14 +185,16 @@ class BrokerPolicies:
         if not self._cluster.image.catalog.policies:
             return []
         counts, _ = await self._brokers.counts()  # A silent broker has a finding of its own.
-        return [*error_findings(counts, may_describe), *binary_findings(counts, may_describe)]
+        rejected = binary_findings(counts, may_describe, self._cluster.image)
+        return [*error_findings(counts, may_describe), *rejected]
 
     def definition_findings(
         self, image: Image, may_describe: Callable[[str], bool]
     ) -> list[Finding]:
         """Report the unconfirmed policies, and the masks that omit spans."""
         spans = span_mask_findings(image, self._log_topics, self._otlp_logs_patterns, may_describe)
-        return [*unconfirmed_findings(image), *spans]
+        unmasked = unmasked_findings(image, self._log_topics, may_describe)
+        return [*unmasked, *unconfirmed_findings(image), *spans]
 
     async def close(self) -> None:
         """Reject the appends that still wait, and stop the workers."""

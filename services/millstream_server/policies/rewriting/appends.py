@@ -23,6 +23,7 @@ from millstream_server.policies.rewriting.messages import (
     TopicRules,
 )
 from millstream_server.policies.rewriting.records.columnar import ColumnarRecords
+from millstream_server.policies.rewriting.records.compacted import CompactedRecords
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
 from millstream_server.policies.rewriting.records.listed import ListedRecords
 from millstream_server.policies.rewriting.records.typed import TypedRecords
@@ -90,7 +91,10 @@ def _rewritten(
     read_with = partial(_records_of, rules, batches, finder.parts, may_grow=may_grow)
     records = read_with(ParserSet.decode(rules.parsers))
     events = read_with(ONLY_EVENTS) if rules.reads_events else None
-    decided = decide_rows(rules, records, events, finder.unregistered)
+    unregistered = finder.unregistered
+    if isinstance(records, CompactedRecords):
+        unregistered = {row: own for row, own in unregistered.items() if records.has_value(row)}
+    decided = decide_rows(rules, records, events, unregistered)
     if not (decided.affected or decided.rejected or decided.passed):
         return [RewriteResult()] * len(sent)
     is_changed = _in_any([*decided.affected.values(), *decided.rejected.values()], len(records))
@@ -125,8 +129,9 @@ def _records_of(
     may_grow: bool,
 ) -> TaskRecords:
     decoded = [batch.decoded for batch in batches]
-    if parts:
-        return TypedRecords(
+    if parts or rules.is_compacted:
+        typed_form = CompactedRecords if rules.is_compacted else TypedRecords
+        return typed_form(
             rules.topic, parsers, decoded, parts, may_grow=may_grow, is_log_topic=rules.is_log_topic
         )
     size_bytes = sum(batch.size_bytes for batch in decoded)

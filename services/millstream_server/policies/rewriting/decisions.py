@@ -24,6 +24,7 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.messages import (
+    COMPACTED_KEY_PART,
     ERRORS_QUERY,
     UNREGISTERED_PART,
     PolicyRule,
@@ -93,8 +94,9 @@ def decide_rows(
                 affected[rule.name] = found.is_changed
             if found.binary_parts:
                 binary_parts[rule.name] = found.binary_parts
-                for row in found.binary_parts:
-                    outcome = passed if rule.passes_binary or row in spared else rejected
+                for row, part in found.binary_parts.items():
+                    may_pass = rule.passes_binary and part != COMPACTED_KEY_PART
+                    outcome = passed if may_pass or row in spared else rejected
                     if rule.name not in outcome:
                         outcome[rule.name] = np.zeros(len(records), bool)
                     outcome[rule.name][row] = True

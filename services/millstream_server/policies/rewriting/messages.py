@@ -14,6 +14,8 @@ WORKER_MODULE = "millstream_server.policies.rewriting.worker"
 ERRORS_QUERY = "level>=error"
 #: In ``RuleCount.rejected_parts``, a key or value whose schema is not registered.
 UNREGISTERED_PART = "part without a registered schema"
+#: Likewise, a key that masking would change, in a compacted topic.
+COMPACTED_KEY_PART = "key in a compacted topic"
 
 
 class PolicyRule(Struct, frozen=True):
@@ -57,10 +59,12 @@ class TopicRules(Struct, frozen=True):
     #: ``ParserSet.encoded``.
     parsers: bytes = b""
     split_stage: SplitStage = SplitStage.SENT
-    #: If True, control bytes do not make a value binary.
+    #: If True, a match in binary data without a schema is overwritten.
     is_log_topic: bool = True
     #: The topic has ``search.mode=events``, so conditions also test each record as an event.
     reads_events: bool = False
+    #: If True, no key may change, and no tombstone may be rejected.
+    is_compacted: bool = False
 
     @property
     def masks_fields(self) -> bool:

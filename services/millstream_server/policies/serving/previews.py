@@ -25,14 +25,21 @@ from millstream_server.catalog.store import CatalogStore
 from millstream_server.catalog.topic_permissions import TopicItemPermissions
 from millstream_server.cluster.topic_scope import ENTRIES_MAX, Scope, names_topic
 from millstream_server.logs.parsers.topic_parsers import rules_for
-from millstream_server.policies.binary_records import preview_warning
+from millstream_server.policies.binary_records import compacted_warning, preview_warning
+from millstream_server.policies.compacted_topics import preview_warnings
 from millstream_server.policies.definitions import condition_of, mentions_for, query_of, topic_rules
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
 from millstream_server.policies.risks import definition_warnings, error_risk, risks_of
-from millstream_server.policies.topics import is_compacted, removes_lines
+from millstream_server.policies.topics import (
+    compacted_topics_of,
+    is_compacted,
+    names_compacted,
+    removes_lines,
+)
 from millstream_server.policies.unconfirmed import new_record
+from millstream_server.runtime.rpc.access import TOPIC, Operation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.search.service import Searches
@@ -136,7 +143,13 @@ class PolicyPreviews:
         old = self._plane.image.catalog.policies.get(policy.name)
         permissions = TopicItemPermissions(self._store, caller)
         replaced = old.policy if old and permissions.visible_entries(old.policy) else pb.Policy()
-        return list(definition_warnings(policy, replaced))
+        image = self._plane.image
+        compacted = [
+            name
+            for name in compacted_topics_of(policy, image, self._log_topics)
+            if caller.access.permits(TOPIC, name, Operation.DESCRIBE)
+        ]
+        return [*definition_warnings(policy, replaced), *preview_warnings(policy, compacted, image)]
 
     def _search_mode_warnings(
         self, policy: pb.Policy, counts: Iterable[pb.PolicyTopicCounts]
@@ -200,16 +213,18 @@ class PolicyPreviews:
             parsers,
             self._log_topics,
             reads_events=self._reads_events(topic_name),
+            is_compacted=names_compacted(topic_name, self._plane.image),
         )
 
     def _searched_entries(self, policy: pb.Policy, caller: Caller) -> list[str]:
-        """A search rejects an entry without a topic, but a policy may precede its topics. An entry
-        that includes a compacted topic is replaced with its other topics."""
+        """A search rejects an entry without a topic, but a policy may precede its topics. For a
+        drop or a sample, an entry that includes a compacted topic is replaced with its others."""
         entries = []
         for entry in policy.topics:
             topics = Scope([entry], self._log_topics, caller.access).topics(self._plane.image)
-            if names_topic(entry) or any(map(is_compacted, topics)):
-                entries += [topic.name for topic in topics if not is_compacted(topic)]
+            kept = [one for one in topics if not (removes_lines(policy) and is_compacted(one))]
+            if names_topic(entry) or len(kept) < len(topics):
+                entries += [topic.name for topic in kept]
             elif topics:
                 entries.append(entry)
         return entries[:ENTRIES_MAX]
@@ -317,8 +332,12 @@ class PolicyPreviews:
                 records = [line for _, line in lines]
                 rules = self._rules(record, topic)
                 found[topic] += await self.lines.binary_count(rules, records, caller)
+        response.binary_records = found.total()
+        image = self._plane.image
+        compacted = {name: found.pop(name) for name in +found if names_compacted(name, image)}
+        if compacted:
+            response.warnings.insert(0, compacted_warning(compacted))
         if found.total():
-            response.binary_records = found.total()
             is_exact = examined_count >= response.affected_lines and not any(
                 found[name] for name in unmatched
             )

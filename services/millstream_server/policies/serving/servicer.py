@@ -18,10 +18,12 @@ from millstream_server.catalog.topic_items import TopicItems
 from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.replacements import replacement_of
+from millstream_server.policies import compacted_topics
+from millstream_server.policies.binary_records import may_be_keys
 from millstream_server.policies.definitions import checked_policy, mask_rule
 from millstream_server.policies.risks import condition_warnings, stored_risks
 from millstream_server.policies.serving.previews import PolicyPreviews
-from millstream_server.policies.topics import is_compacted, names_topic_of, removes_lines
+from millstream_server.policies.topics import compacted_topics_of, removes_lines
 from millstream_server.policies.unconfirmed import (
     edited_record,
     is_unconfirmed,
@@ -77,16 +79,26 @@ class _Policies(TopicItems[pb.Policy, PolicyRecord]):
         return record.policy
 
     def _put(self, wanted: PolicyRecord, old: PolicyRecord | None) -> bool:
-        confirms = self._confirm and old is not None and is_unconfirmed(old, self.image)
+        image, log_topics = self.image, self.transaction.store.log_topics
+        confirms = (
+            self._confirm
+            and old is not None
+            and (is_unconfirmed(old, image) or compacted_topics.can_be_extended(old, image))
+        )
+        if old is None or old.policy != wanted.policy:
+            compacted_topics.check_supported(wanted.policy, image, log_topics)
+        elif not confirms:
+            return False
         if old:
-            if old.policy == wanted.policy and not confirms:
-                return False
             self._note_end(old)
         if old and not confirms:
             record = edited_record(old, wanted.policy)
         else:
             hash_key = old.hash_key if old else secrets.token_bytes(_HASH_KEY_BYTES)
             record = new_record(wanted.policy, hash_key)
+        record.covers_compacted = compacted_topics.covers_compacted(
+            wanted.policy, None if confirms else old, image, log_topics
+        )
         record.updated_by = self.permissions.principal
         record.updated_ms = self.transaction.now_ms
         self.transaction.change.policies.append(record)
@@ -148,23 +160,27 @@ class PolicyServicer:
         response = pb.ListPoliciesResponse()
         for name, detector in DETECTORS.items():
             response.detectors.add(name=name, description=detector.description)
+        image = policies.image
         async for record in policies.listed():
+            skipped = self._skipped_topics(image, record, caller)
             stored = response.policies.add(
                 policy=record.policy,
                 updated_by=record.updated_by,
                 updated_ms=record.updated_ms,
                 editable=policies.permissions.may_change(record.policy),
                 counts=pb.PolicyCounts(),
-                unconfirmed=is_unconfirmed(record, policies.image),
-                risks=unconfirmed_risks(record, policies.image),
-                skipped_topics=self._skipped_topics(policies.image, record.policy, caller),
+                unconfirmed=is_unconfirmed(record, image)
+                or (bool(skipped) and compacted_topics.can_be_extended(record, image)),
+                risks=[
+                    *compacted_topics.skipping_risks(record.policy, skipped, image),
+                    *unconfirmed_risks(record, image),
+                ],
+                skipped_topics=skipped,
                 revision=policies.revision(record.policy.name),
             )
             stored.policy.topics[:] = policies.permissions.visible_entries(record.policy)
         if response.policies:
-            await self._add_counts(response, caller)
-        for stored in response.policies:
-            stored.risks[:] = [*stored_risks(stored), *stored.risks]
+            await self._add_counts(response, image, caller)
         return response
 
     async def test(self, request: pb.TestPolicyRequest, caller: Caller) -> pb.TestPolicyResponse:
@@ -181,7 +197,10 @@ class PolicyServicer:
             since, until = request.since, request.until
             response = await self._previews.on_stored_lines(record, since, until, caller)
         old = image.catalog.policies.get(policy.name)
-        if old and is_unconfirmed(edited_record(old, policy), image):
+        if old and (
+            is_unconfirmed(edited_record(old, policy), image)
+            or (not removes_lines(policy) and self._skips_as_mask(image, old, caller))
+        ):
             response.warnings.append(_unconfirmed_warning(policy))
         return response
 
@@ -203,16 +222,22 @@ class PolicyServicer:
         rule = mask_rule(record.policy, record.hash_key)
         return pb.HashValueResponse(replacement=replacement_of(rule, request.value))
 
-    def _skipped_topics(self, image: Image, policy: pb.Policy, caller: Caller) -> list[str]:
-        return sorted(
-            topic.name
-            for topic in image.topics.values()
-            if names_topic_of(policy, topic, self._store.log_topics)
-            and is_compacted(topic)
-            and caller.access.permits(TOPIC, topic.name, Operation.DESCRIBE)
+    def _skipped_topics(self, image: Image, record: PolicyRecord, caller: Caller) -> list[str]:
+        if record.covers_compacted:
+            return []
+        names = compacted_topics_of(record.policy, image, self._store.log_topics)
+        return [name for name in names if caller.access.permits(TOPIC, name, Operation.DESCRIBE)]
+
+    def _skips_as_mask(self, image: Image, record: PolicyRecord, caller: Caller) -> bool:
+        return not removes_lines(record.policy) and bool(
+            self._skipped_topics(image, record, caller)
         )
 
-    async def _add_counts(self, response: pb.ListPoliciesResponse, caller: Caller) -> None:
+    async def _add_counts(
+        self, response: pb.ListPoliciesResponse, image: Image, caller: Caller
+    ) -> None:
+        """Add the counts of all brokers, and the risks that they show."""
+        with_keys: set[str] = set()
         totals = {stored.policy.name: stored.counts for stored in response.policies}
         counts, failures = await self._brokers.counts()
         for own in counts:
@@ -222,6 +247,11 @@ class PolicyServicer:
                 totals[own.policy].recent_error_lines += own.counts.recent_error_lines
                 totals[own.policy].recent_rejected_records += own.counts.recent_rejected_records
                 totals[own.policy].recent_passed_records += own.counts.recent_passed_records
+                if may_be_keys(own, image):
+                    with_keys.add(own.policy)
+        for stored in response.policies:
+            risks = stored_risks(stored, may_reject_keys=stored.policy.name in with_keys)
+            stored.risks[:] = [*risks, *stored.risks]
         for node_id, failure in sorted(failures.items()):
             response.warnings.append(f"The counts lack broker {node_id}, which {failure}.")
 

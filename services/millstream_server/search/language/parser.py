@@ -587,8 +587,9 @@ class _Parser:
             )
         if keyword == REGEX_KEYWORD:
             self._count_pattern(text, start)
+        reads_formats = self.mentions.read_binary_formats(is_negated=self._negations % 2 == 1)
         try:
-            return HasSecret(keyword, text)
+            return HasSecret(keyword, text, reads_formats=reads_formats)
         except ValueError as error:
             raise QueryError(str(error), start) from None
 

@@ -31,6 +31,13 @@ class Mentions(Enum):
     #: For masks: the filter must hold with the mentions, or without them.
     EITHER = auto()
 
+    def read_binary_formats(self, *, is_negated: bool) -> bool:
+        """True if a term for secrets reads binary formats. A secret's name in them is a mention,
+        so it can have a line masked, but neither gets it dropped nor spares it from a mask."""
+        if self is Mentions.EITHER:
+            return not is_negated
+        return self in (Mentions.SEARCH, Mentions.EVERYWHERE)
+
     def are_seen_by(self, term: FieldTerm, *, is_negated: bool) -> bool:
         """True if a term sees mentions. A negated term is within an odd number of negations. For
         ``BOTH`` and ``EITHER``, this describes the half that has the mentions."""

@@ -33,8 +33,10 @@ _BASE64 = re.compile(rb'(?<![^"])[A-Za-z0-9+/]{2,}+={0,2}(?![^"])')
 class HasSecret:
     """``secret=<detector>``, ``secret_field=<name>`` or ``secret_regex=<"expression">``"""
 
-    def __init__(self, keyword: str, text: str) -> None:
-        """Raises ValueError if a mask could not have this detector, field or expression."""
+    def __init__(self, keyword: str, text: str, *, reads_formats: bool = True) -> None:
+        """Raises ValueError if a mask could not have this detector, field or expression.
+        ``reads_formats`` is that of ``RecordMask.secrets_in``."""
+        self._reads_formats = reads_formats
         if keyword == REGEX_KEYWORD:
             plain = _ESCAPE_OR_QUOTE.sub(lambda found: found[0].replace('\\"', '"'), text)
             self._rule = MaskRule(keyword, regexes=(plain,))
@@ -74,19 +76,21 @@ class HasSecret:
         return iter(())
 
     def _secrets_in(self, line: ParsedLine) -> Iterator[bytes]:
-        yield from self._mask_of(line).secrets_in(line.key, line.value, line.headers)
+        yield from self._mask_of(line).secrets_in(
+            line.key, line.value, line.headers, reads_formats=self._reads_formats
+        )
         if isinstance(line, DecodedLine):
             original = line.original
             mask = self._mask_of(original)
             key = b"" if mask.masks_whole_key else _further_bytes(original.key, line.key)
             value = _further_bytes(original.value, line.value)
-            if key or value:
-                yield from mask.secrets_in(key, value, line.headers)
-            # An expression may rely on the boundaries of a field.
-            if self._rule.regexes:
-                fields = _fields_of_bytes(key, line.key) + _fields_of_bytes(value, line.value)
-                for content in fields:
-                    yield from mask.secrets_in(None, content, ())
+            if key or value:  # The decoded text shows the values of the names in these bytes.
+                yield from mask.secrets_in(key, value, line.headers, reads_formats=False)
+            for content in _fields_of_bytes(key, line.key) + _fields_of_bytes(value, line.value):
+                if self._rule.regexes:  # An expression may rely on the boundaries of a field.
+                    yield from mask.secrets_in(None, content, (), reads_formats=False)
+                if self._reads_formats:
+                    yield from (each.value for each in mask.binary.in_strings_and_names(content))
 
     def _mask_of(self, line: ParsedLine) -> "RecordMask":
         return self.mask_for(line.parsers if isinstance(line.parsers, ParserSet) else NO_PARSERS)

@@ -14,8 +14,8 @@ _LEADER, _FOLLOWER, _METADATA = 0, 1, 3
 
 
 def with_policies(plan: Plan) -> Plan:
-    """The same schedule with policies, which skip compacted topics. If it has faults, their
-    workers die too."""
+    """The same schedule with policies, and without compacted topics, which drops skip. If it has
+    faults, the policies' workers die too."""
     random = Random(f"{plan.seed}/policies")
     kinds = ["mask_tokens", "drop_secrets"] * 2 + ["kill_policy_worker"] * 3 * bool(plan.faults)
     faults = [

@@ -1,4 +1,4 @@
-"""A mask never changes a binary key, value or header. It rejects or passes the record."""
+"""A mask rejects or passes a record with a binary match, unless a log topic can overwrite it."""
 
 import pytest
 
@@ -12,6 +12,7 @@ from tests.fakes.stored_batches import records_in, stored_batch
 
 EMAIL = b"bo@shop.org"
 MASKED = b"MASKED-p"
+OVERWRITTEN = b"*" * len(EMAIL)
 AVRO = b"\0\0\0\0\1\x16bo@shop.org\x88\x0e"
 PROTOBUF = b"\0\0\0\0\2\0\n\x0bbo@shop.org\x10\x84\x07"
 GUID = b"\1" + bytes(range(16))
@@ -150,7 +151,7 @@ def test_a_match_in_a_binary_part_rejects_or_passes_the_record(store, record, is
 )
 def test_control_bytes_reject_a_record_only_outside_of_log_topics(store, record):
     assert store(record) == "rejected"
-    assert MASKED in repr(store(record, is_log_topic=True)).encode()
+    assert repr(store(record, is_log_topic=True)) == repr(record).replace("bo@shop.org", "*" * 11)
 
 
 @pytest.mark.parametrize(
@@ -161,12 +162,11 @@ def test_control_bytes_reject_a_record_only_outside_of_log_topics(store, record)
         b"\0one stray zero %s",
         b"\0\0two stray zeros %s",
         "UTF-16".encode("utf-16-be") + b" %s",
-        "café %s".encode("latin-1"),
         "日本語 %s".encode("shift-jis"),
     ],
 )
-def test_a_log_line_with_stray_bytes_or_in_another_encoding_is_masked(store, line):
-    assert store((None, line % EMAIL, []), is_log_topic=True) == (None, line % MASKED, [])
+def test_a_log_line_with_stray_bytes_or_in_shift_jis_is_overwritten(store, line):
+    assert store((None, line % EMAIL, []), is_log_topic=True) == (None, line % OVERWRITTEN, [])
 
 
 @pytest.mark.parametrize("zeros", range(1, 7))

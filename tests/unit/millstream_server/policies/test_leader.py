@@ -142,7 +142,7 @@ async def test_concurrent_senders_share_a_task(node, worker, monkeypatch):
     assert await stored(node, topic_id) == list(enumerate([b"first%20", b"second%20", b"third%20"]))
 
 
-async def test_other_topics_and_compacted_topics_never_reach_the_worker(node, worker):
+async def test_other_topics_and_skipped_compacted_topics_never_reach_the_worker(node, worker):
     for topic_id in (await node.lead("orders"), await node.lead("logs", cleanup_policy="compact")):
         name = node.metadata.image.topics[topic_id].name
         record = {"key": b"k", "value": b"healthz ann@example.org"}

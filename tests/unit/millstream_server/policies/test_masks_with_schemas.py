@@ -491,5 +491,5 @@ def test_a_log_line_whose_stray_zeros_read_as_a_registered_id_is_masked(events, 
     rules = TopicRules("t", (PolicyRule("p", "", 1.0, EMAILS, reads_schemas=reads_schemas),))
     [result] = rewrite_appends(rules, [[batch_of((None, line.encode(), []))]], events.schemas())
     assert [each[3] for each in records_in(*result.batches)] == [
-        line.replace(EMAIL, MASKED).encode()
+        line.replace(EMAIL, "*" * len(EMAIL)).encode()
     ]

@@ -3,8 +3,9 @@
 import pytest
 
 from millstream.v1 import policy_service_pb2 as pb
-from millstream_server.policies.definitions import normalized_regex
-from millstream_server.policies.risks import definition_warnings, risks_of, stored_risks
+from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
+from millstream_server.policies.definitions import normalized_regex, rule_of
+from millstream_server.policies.risks import definition_warnings, risks_of
 
 DROP = pb.Policy(where="noise", drop={})
 
@@ -55,10 +56,9 @@ def test_an_expression_loses_its_final_line_breaks_unless_it_needs_them(regex, s
     assert normalized_regex(regex) == stored
 
 
-def test_a_stored_final_line_break_is_reported_and_its_removal_is_no_loss():
+def test_a_stored_final_line_break_is_ignored_and_its_removal_is_no_loss():
     old = pb.Policy(mask={"regexes": ["a+\n"]})
-    [risk] = stored_risks(pb.StoredPolicy(policy=old))
-    assert "ends with a line break" in risk
+    assert rule_of(PolicyRecord(policy=old)).mask.regexes == ("a+",)
     assert list(definition_warnings(pb.Policy(mask={"regexes": ["a+"]}), old)) == []
 
 

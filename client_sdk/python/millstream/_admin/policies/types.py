@@ -67,7 +67,7 @@ class PolicyInfo:
     # values as they were sent.
     affected_lines: int
     affected_bytes: int
-    # The compacted topics that it names, and therefore skips.
+    # The compacted topics that it names but skips, as a drop, a sample or an unconfirmed mask.
     skipped_topics: tuple[str, ...]
     updated_by: str
     updated_ms: int
@@ -133,6 +133,6 @@ class PolicyTrial:
     # The reasons to ask a user before storing a drop or a sample. Each continues the words "The
     # policy", such as "would drop most lines of logs.shop: 3 of 4".
     risks: tuple[str, ...]
-    # The affected lines that a mask would reject or pass, because it matches a binary part. Of
-    # stored lines, only the newest are examined.
+    # The affected lines that a mask would reject or pass, because it matches a binary part or a
+    # compacted topic's key. Of stored lines, only the newest are examined.
     binary_records: int = 0

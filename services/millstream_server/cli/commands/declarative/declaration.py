@@ -225,15 +225,16 @@ def parse_declaration(content: bytes, source: str) -> Declaration:
 
 
 def _check_compacted_topics(declaration: Declaration, source: str) -> None:
-    """A broker rejects a policy that names a compacted topic, but only once the topic exists."""
+    """A broker rejects a drop or a sample of a compacted topic, but only once the topic exists."""
     compacted = {
         topic.name
         for topic in declaration.topics
         if "compact" in topic.settings.get("cleanup.policy", "")
     }
     for policy in declaration.policies:
-        if named := compacted.intersection(split(policy.topics)):
+        named = compacted.intersection(split(policy.topics))
+        if named and (policy.drop or policy.sample is not None):
             raise UsageError(
                 f"{source}: the policy {policy.name} names the compacted topic {min(named)}, and "
-                "policies skip such topics"
+                "drops and samples skip such topics"
             )

@@ -44,8 +44,8 @@ def preview(
         risks = trial.risks
     except MillstreamError as error:
         reports.warn(output, [f"The policy cannot be previewed: {error.message}."])
-        if action == "updated":
-            # A test of a given line compares the definitions without searching.
+        if action == "updated" or policy.masks:
+            # A test of a given line finds the warnings about the definition without searching.
             with suppress(MillstreamError):
                 reports.warn(output, admin.test_policy(policy, lines=[""]).warnings)
         risks = () if policy.masks else ("could not be tested on all lines",)

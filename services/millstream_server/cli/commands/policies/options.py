@@ -65,8 +65,9 @@ PassBinary = Annotated[
     bool | None,
     typer.Option(
         "--pass-binary/--reject-binary",
-        help="If the mask matches binary data, such as Avro without a registered schema or a "
-        "number with one, store that part unmasked. By default, and with `--reject-binary`, the "
+        help="If the mask matches binary data that it cannot change, such as Avro without a "
+        "registered schema or a number with one, store that part unmasked."
+        " By default, and with `--reject-binary`, the "
         "record is rejected.",
     ),
 ]

@@ -52,7 +52,7 @@ def warn_about_stored_risks(output: Output, admin: "Admin", names: Collection[st
     try:
         infos = [info for info in admin.list_policies() if info.name in names]
     except MillstreamError as error:
-        warn(output, [f"Cannot check for compacted topics, which policies skip: {error.message}."])
+        warn(output, [f"Cannot check whether the policy skips any topics: {error.message}."])
     else:
         warn(output, _risks(infos))
 

@@ -131,7 +131,7 @@ class ColumnarRecords:
         return sample_positions(self._selection(among))
 
     def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
-        """Mask some rows, except for their binary parts."""
+        """Mask some rows, and report the binary parts in which a secret remains."""
         self._masked, found = mask_columns(
             rule,
             self._masked,

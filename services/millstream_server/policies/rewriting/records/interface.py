@@ -62,8 +62,9 @@ class TaskRecords(Protocol):
         """Return the position of each selected row in a sample."""
 
     def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
-        """Mask some rows, except for their binary parts. A mask without ``reads_schemas`` may have
-        been written for raw bytes, so a match in those of a decoded part is a binary match too."""
+        """Mask some rows, and report the parts in which a secret remains. A mask without
+        ``reads_schemas`` may have been written for raw bytes, so a match in those of a decoded part
+        is a binary match too."""
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""

@@ -18,7 +18,7 @@ from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.columns import MaskedRows
-from millstream_server.logs.masking.records import RawRecord, record_mask, with_binary_parts
+from millstream_server.logs.masking.records import RawRecord, record_mask
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import (
@@ -115,19 +115,19 @@ class ListedRecords:
         return line_positions(lines)
 
     def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
-        """Mask some rows, except for their binary parts."""
+        """Mask some rows, and report the binary parts in which a secret remains."""
         mask = record_mask(rule, self.parsers)
         found = MaskedRows(np.zeros(len(is_selected), bool), {})
         rows = _rows(is_selected)
         masked = mask.masked_records([self._masked[row] for row in rows], may_grow=self._may_grow)
         for row, record in zip(rows, masked, strict=True):
             before = self._masked[row]
-            if part := mask.matched_binary_part(before, record, is_log_topic=self._is_log_topic):
+            after, part = mask.stored_record(before, record, is_log_topic=self._is_log_topic)
+            if part:
                 found.binary_parts[row] = part
-            if record != before:
-                after = with_binary_parts(before, record, is_log_topic=self._is_log_topic)
+            if after != before:
                 self._masked[row] = after
-                found.is_changed[row] = after != before
+                found.is_changed[row] = True
         return found
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:

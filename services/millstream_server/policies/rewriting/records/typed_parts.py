@@ -15,7 +15,8 @@ from millstream.record.schema_ids import (
     unframe,
 )
 from millstream_server.logs.masking.binary import is_binary
-from millstream_server.logs.masking.records import PASSES_MAX, RawRecord, RecordMask
+from millstream_server.logs.masking.findings import PASSES_MAX
+from millstream_server.logs.masking.records import RawRecord, RecordMask
 from millstream_server.logs.masking.scalars import mask_scalars
 from millstream_server.policies.rewriting.records.listed import records_in
 from millstream_server.schemas.decoding.decoder import Decoder
@@ -130,15 +131,15 @@ def _matches_bytes(mask: RecordMask, part: TypedPart, record: RawRecord) -> bool
         masked = mask.masked_key(data, may_grow=True)
     else:
         [masked] = mask.masked_values([data], [record.text_headers()], may_grow=True)
-    return masked != data or mask.has_hidden_secret(data)
+    return masked != data or any(mask.binary.in_guessed_strings(data))
 
 
 def keeps_raw_match(mask: RecordMask, part: TypedPart, record: RawRecord, masked: bytes) -> bool:
     """True if a mask matches a part without its schema, and ``masked`` still has that match."""
     sent: bytes = getattr(record, part.name)
     if masked != sent:
-        remaining = set(mask.secrets_in(None, masked, ()))
-        if not remaining or remaining.isdisjoint(mask.secrets_in(None, sent, ())):
+        remaining = set(mask.secrets_in(None, masked, (), reads_formats=False))
+        if remaining.isdisjoint(mask.secrets_in(None, sent, (), reads_formats=False)):
             return False
     return _matches_bytes(mask, part, record)
 
@@ -171,7 +172,7 @@ def _has_hint(mask: RecordMask, decoder: Decoder, line: bytes, data: bytes) -> b
         return True
     if may_omit_fields(decoder) and _has_masked_name(mask, decoder):
         return True
-    return mask.binary_strings is not None and mask.binary_strings.hint.search(data) is not None
+    return mask.binary.may_find(data)
 
 
 @lru_cache(maxsize=256)

@@ -37,7 +37,7 @@ def test_keys_and_headers_are_masked_and_nulls_stay():
     assert masked_records(rule, records) == [
         PlainRecord(None, b"MASKED-x", (*masked, (b"db.password", b"MASKED-x"), *own)),
         PlainRecord(b"", None, ((b"pin", None), (b"split_line", b"MASKED-x"))),
-        PlainRecord(b"\xff\x00MASKED-x\xfe", b""),
+        PlainRecord(b"\xff\x00***************\xfe", b""),
     ]
 
 

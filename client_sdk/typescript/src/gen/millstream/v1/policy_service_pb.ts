@@ -31,7 +31,8 @@ export type Policy = Message<"millstream.v1.Policy"> & {
   name: string;
 
   /**
-   * As in `SearchRequest`. At least one entry is required. A policy never applies to compacted or internal topics.
+   * As in `SearchRequest`. At least one entry is required. Drops and samples skip compacted topics, and all
+   * policies skip internal ones. In a compacted topic, a mask changes no key: it rejects such a record, unless that is a tombstone.
    *
    * @generated from field: repeated string topics = 2;
    */
@@ -119,11 +120,11 @@ export type MaskAction = Message<"millstream.v1.MaskAction"> & {
   hash: boolean;
 
   /**
-   * A mask never changes a binary key, value or header, because that would corrupt it. If the mask matches one, the record is rejected
+   * A replacement would corrupt a binary key, value or header. If the mask matches one, or a secret's name in it, the record is rejected
    * with INVALID_REQUEST. With this option, the record is stored instead, and only its other parts are masked.
    *
-   * A part is binary if it has a schema registry's prefix or header. Outside of log topics, it is also binary if it has a control byte
-   * other than whitespace and escape.
+   * A part is binary if it has a schema registry's prefix or header, has a control byte other than whitespace and escape, or is Protobuf,
+   * MessagePack or CBOR. In a log topic, a match in a part without such a prefix or header is overwritten with asterisks instead.
    *
    * @generated from field: bool pass_binary = 5;
    */
@@ -215,16 +216,15 @@ export type StoredPolicy = Message<"millstream.v1.StoredPolicy"> & {
   counts?: PolicyCounts | undefined;
 
   /**
-   * The compacted topics that the policy names, and therefore skips.
+   * The compacted topics that the policy names but skips, because it is a drop, a sample or an unconfirmed mask.
    *
    * @generated from field: repeated string skipped_topics = 6;
    */
   skippedTopics: string[];
 
   /**
-   * True for a policy from an earlier version whose effect may change with corrected fields or with schemas. `risks` gives the
-   * reasons. Until it is confirmed or gets another condition, a drop or a sample keeps every line, and a mask ignores the
-   * changed part of its condition.
+   * True for a policy from an earlier version whose effect would change. `risks` gives the reasons. Until it is confirmed, a drop or a
+   * sample keeps every line, and a mask skips compacted topics and ignores the changed part of its condition.
    *
    * @generated from field: bool unconfirmed = 7;
    */
@@ -281,7 +281,7 @@ export type PolicyCounts = Message<"millstream.v1.PolicyCounts"> & {
   recentErrorLines: bigint;
 
   /**
-   * The number of binary records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts.
+   * The number of records that the current definition has rejected in the last 15 minutes. Each attempt to send a record counts.
    *
    * @generated from field: uint64 recent_rejected_records = 4;
    */
@@ -330,7 +330,8 @@ export type ApplyPoliciesRequest = Message<"millstream.v1.ApplyPoliciesRequest">
   validateOnly: boolean;
 
   /**
-   * Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect.
+   * Clear `StoredPolicy.unconfirmed`, which counts as an update. `TestPolicy` shows the effect. This also extends an earlier version's
+   * mask to the compacted topics that it will select later.
    *
    * @generated from field: bool confirm = 4;
    */
@@ -616,8 +617,8 @@ export type TestPolicyResponse = Message<"millstream.v1.TestPolicyResponse"> & {
   risks: string[];
 
   /**
-   * The number of affected lines in which a mask matches a binary part, so that it would reject or pass them. Of stored lines, only the
-   * newest are examined, so there may be more. A warning reports them too.
+   * The number of affected lines in which a mask matches a binary part or a compacted topic's key, so that it would reject or pass them.
+   * Of stored lines, only the newest are examined, so there may be more. A warning reports them too.
    *
    * @generated from field: uint64 binary_records = 9;
    */

@@ -354,7 +354,7 @@ def test_the_manual_lists_all_detectors(run):
         ("create a @logs --regex '('", "policy a: "),
         ("create a @logs --where '(' --drop", "policy a: "),
         ("create a level=debug --drop", "is not a topic"),
-        ("create a state.users --mask email", "is compacted"),
+        ("create a state.users --drop", "is compacted"),
         ("alter a", "nothing to change"),
         ("alter a --drop", "there is no policy a"),
         ("test", "name a policy"),

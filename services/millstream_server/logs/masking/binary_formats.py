@@ -1,0 +1,137 @@
+"""Finds the strings in MessagePack, CBOR and Protobuf, which need no schema for that. No I/O.
+
+Data has one of these formats only if it is exactly one valid item or message.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from millstream.shared.varints import read_varint
+from millstream_server.logs.masking.expressions import Span
+
+_PACKED_STRINGS = (*range(0xA0, 0xC0), 0xD9, 0xDA, 0xDB)
+# The size of the length that follows each of these types, and the bytes between it and the content.
+_PACKED_LENGTHS = {
+    first + step: (1 << step, skipped)
+    for first, skipped in ((0xC4, 0), (0xC7, 1), (0xD9, 0))
+    for step in range(3)
+}
+# The size of the content of the other types from 0xC0 on, such as nil, numbers and times.
+_PACKED_SIZES = {0xC0: 0, 0xC2: 0, 0xC3: 0} | dict(
+    zip(range(0xCA, 0xD9), (4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17), strict=True)
+)
+_CBOR_BYTES, _CBOR_TEXT, _CBOR_ARRAY, _CBOR_MAP, _CBOR_TAG = range(2, 7)
+_CBOR_INDEFINITE = 31
+_CBOR_BREAK = 0xFF
+_VARINT, _DELIMITED = 0, 2
+_FIXED_SIZES = {1: 8, 5: 4}
+# A line of text can be valid Protobuf by chance. A message therefore needs this much evidence in
+# its tags, lengths and numbers. A tab or a line break counts 1, and any other control byte 2.
+_EVIDENCE = bytes(1 if byte in b"\t\n\r" else 2 * (byte < 0x20) for byte in range(256))
+_EVIDENCE_MIN = 3
+
+
+def strings_in(data: bytes, *, is_nested: bool = False) -> list[Span] | None:
+    """Return the ascending contents of all strings and byte strings, or None if the data has none
+    of the formats. A nested message of Protobuf counts as one string. ``is_nested`` is True for
+    the content of such a string."""
+    is_utf_8 = _is_utf_8(data)
+    readers: list[Callable[[bytes], tuple[list[Span], int]]] = []
+    if not is_utf_8 and data[0] >= 0x80:
+        readers += _in_messagepack, _in_cbor
+    readers.append(partial(_in_protobuf, is_likely=is_nested or not is_utf_8))
+    for read in readers:
+        with suppress(ValueError, IndexError):
+            strings, end = read(data)
+            if end == len(data):
+                return strings
+    return None
+
+
+def _in_messagepack(data: bytes) -> tuple[list[Span], int]:
+    strings = []
+    at = 0
+    pending_count = 1
+    while pending_count:
+        kind = data[at]
+        at += 1
+        pending_count -= 1
+        if 0x80 <= kind < 0xA0:  # A small map or array
+            pending_count += (kind & 15) * (2 if kind < 0x90 else 1)
+        elif 0xDC <= kind < 0xE0:  # A large array or map
+            size = 4 if kind % 2 else 2
+            pending_count += int.from_bytes(data[at : at + size]) * (1 if kind < 0xDE else 2)
+            at += size
+        elif 0xA0 <= kind < 0xC0:
+            strings.append((at, at := at + (kind & 31)))
+        elif kind in _PACKED_LENGTHS:
+            size, skipped = _PACKED_LENGTHS[kind]
+            start = at + size + skipped
+            strings.append((start, at := start + int.from_bytes(data[at : at + size])))
+        elif kind == 0xC1:
+            raise ValueError("this type is never used")
+        else:
+            at += _PACKED_SIZES.get(kind, 0)
+    if data[0] in _PACKED_STRINGS and not _is_utf_8(data[strings[0][0] :]):
+        raise ValueError("this is text in another encoding")
+    return strings, at
+
+
+def _in_cbor(data: bytes) -> tuple[list[Span], int]:
+    """Follows RFC 8949, section 3."""
+    strings = []
+    at = 0
+    # The number of missing items at each level. A negative one waits for a break.
+    levels = [1]
+    while levels:
+        kind, number = divmod(data[at], 32)
+        is_break = data[at] == _CBOR_BREAK
+        at += 1
+        levels[-1] -= 1
+        if is_break and levels[-1] < 0:
+            levels.pop()
+        elif number == _CBOR_INDEFINITE and _CBOR_BYTES <= kind <= _CBOR_MAP:
+            levels.append(-1)
+        elif number > 27:
+            raise ValueError("this type is reserved")
+        else:
+            if number >= 24:
+                size = 1 << number - 24
+                number = int.from_bytes(data[at : at + size])
+                at += size
+            if kind in (_CBOR_BYTES, _CBOR_TEXT):
+                strings.append((at, at := at + number))
+            levels.append({_CBOR_ARRAY: number, _CBOR_MAP: 2 * number, _CBOR_TAG: 1}.get(kind, 0))
+        while levels and not levels[-1]:
+            levels.pop()
+    return strings, at
+
+
+def _in_protobuf(data: bytes, *, is_likely: bool) -> tuple[list[Span], int]:
+    strings = []
+    at = field_count = evidence = 0
+    while at < len(data):
+        start = at
+        tag, at = read_varint(data, at, len(data))
+        wire_type = tag & 7
+        if tag < 8 or wire_type not in (_VARINT, _DELIMITED, *_FIXED_SIZES):
+            raise ValueError("this is no tag")
+        size = _FIXED_SIZES.get(wire_type, 0)
+        if not size:
+            number, at = read_varint(data, at, len(data))
+            if wire_type == _DELIMITED:
+                size = number
+                strings.append((at, at + size))
+        evidence += sum(data[start : at + _FIXED_SIZES.get(wire_type, 0)].translate(_EVIDENCE))
+        at += size
+        field_count += 1
+    # If text is mistaken for a single string, no secret in it is divided.
+    is_one_string = field_count == len(strings) == 1 and any(data.translate(_EVIDENCE))
+    if not is_one_string and evidence < _EVIDENCE_MIN - is_likely:
+        raise ValueError("this may be text")
+    return strings, at
+
+
+def _is_utf_8(data: bytes) -> bool:
+    return data.decode(errors="ignore").encode() == data

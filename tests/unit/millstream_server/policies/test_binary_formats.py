@@ -1,0 +1,292 @@
+"""In a log topic, a mask overwrites a secret in binary data without a schema, and the data stays
+valid. In any topic, it rejects binary data with the name of a secret."""
+
+import json
+import pickle
+import struct
+from random import Random
+
+import pytest
+from msgspec import msgpack
+
+from millstream.record import parse_header
+from millstream.shared.varints import encode_varint
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.masking.binary import CONTROL_BYTES, is_binary
+from millstream_server.logs.masking.detectors import DETECTORS
+from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.rewriting.appends import rewrite_appends
+from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
+from millstream_server.policies.screen import screen_for
+from millstream_server.search.language.parser import parse_query
+from millstream_server.storage.model.appends import IncomingBatch
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.stored_batches import records_in, stored_batch
+
+EVERYTHING = MaskRule("p", tuple(DETECTORS))
+PASSWORDS = MaskRule("p", ("email", "password"))
+# The secret stands between « and ».
+TEXTS = [
+    "«bo@shop.org»",
+    "«ann.miller.of.the.accounting.department@example.com»",
+    "paid with «4111111111111111»",
+    "«203.0.113.254»",
+    "login password=«hunter2»",
+    "Bearer «k3madeUp7xk3madeUp7x»",
+    '{"password": "«a b»", "next": 1}',
+    "password=null",
+]
+
+
+def protobuf(members):
+    """The names are not stored. The numbers of the fields make tags that read as letters."""
+
+    def encoded(number, value):
+        if isinstance(value, int):
+            return encode_varint(number << 3) + encode_varint(value)
+        data = protobuf(value) if isinstance(value, dict) else value.encode()
+        return encode_varint(number << 3 | 2) + encode_varint(len(data)) + data
+
+    return b"".join(map(encoded, (1, 8, 2, 12), members.values()))
+
+
+def protobuf_map(members):
+    entries = (b"\n%c%s\x12%c%s" % (len(k), k, len(v), v) for k, v in encoded_pairs(members))
+    return b"".join(b"\n%c%s" % (len(entry), entry) for entry in entries)
+
+
+def cbor(value):
+    def head(kind, number):
+        if number < 24:
+            return bytes([kind << 5 | number])
+        return bytes([kind << 5 | 25]) + number.to_bytes(2)
+
+    if isinstance(value, dict):
+        return head(5, len(value)) + b"".join(cbor(k) + cbor(v) for k, v in value.items())
+    return head(0, value) if isinstance(value, int) else head(3, len(value)) + value.encode()
+
+
+def avro_map(members):
+    items = [b"%c%s" % (2 * len(item), item) for pair in encoded_pairs(members) for item in pair]
+    return b"%c%s\0" % (len(items), b"".join(items))
+
+
+def bson(members):
+    pairs = encoded_pairs(members)
+    body = b"".join(b"\2%s\0%s%s\0" % (k, struct.pack("<i", len(v) + 1), v) for k, v in pairs)
+    return struct.pack("<i", len(body) + 5) + body + b"\0"
+
+
+def bincode(members):
+    items = [struct.pack("<Q", len(one)) + one for pair in encoded_pairs(members) for one in pair]
+    return struct.pack("<Q", len(members)) + b"".join(items)
+
+
+def encoded_pairs(members):
+    return [(name.encode(), value.encode()) for name, value in members.items()]
+
+
+def nested(members):
+    return msgpack.encode({"body": msgpack.encode(members)})
+
+
+WITH_NAMES = [msgpack.encode, cbor, protobuf_map, avro_map, bson, bincode, pickle.dumps, nested]
+
+
+def sent_and_stored(text):
+    before, _, rest = text.partition("«")
+    secret, _, after = rest.partition("»")
+    return before + secret + after, before + "*" * len(secret) + after
+
+
+def fate(value, mask=EVERYTHING, *, key=None, headers=(), is_log_topic=True, passes=False):
+    """Return "rejected" or the stored parts. A list, columns and the screen must all agree."""
+    rules = TopicRules("t", (PolicyRule("p", "", 1.0, mask, passes),), is_log_topic=is_log_topic)
+    sent = key, value, list(headers)
+    fates = []
+    for other_count in (40, 0):
+        records = [sent, *[(None, b"text", [])] * other_count]
+        batch = stored_batch([(row, NOW_MS, *parts) for row, parts in enumerate(records)])
+        [result] = rewrite_appends(rules, [[batch]])
+        if result.rejected:
+            fates.append("rejected")
+        else:
+            (_, _, own_key, own_value, own_headers), *_ = records_in(*(result.batches or [batch]))
+            fates.append((own_key, own_value, list(own_headers)))
+    assert fates[0] == fates[1]
+    if fates[0] != sent and (screen := screen_for(rules, lambda _: False)):
+        assert not screen.passes([IncomingBatch(batch, parse_header(batch))])
+    return fates[0]
+
+
+def matches(query, value):
+    return parse_query(query).matches(ParsedLine("t", None, value, ()))
+
+
+@pytest.mark.parametrize("text", TEXTS)
+@pytest.mark.parametrize("encode", [protobuf, msgpack.encode, cbor, nested])
+def test_only_the_secret_is_overwritten_whatever_surrounds_it(encode, text):
+    def record(text, other):
+        return encode({"a": text, "b": other, "status": 900, "inner": {"c": text, "d": 7}})
+
+    for other in ("Berlin", "x" * 48, 65):
+        sent, stored = (record(each, other) for each in sent_and_stored(text))
+        assert fate(sent) == (None, stored, [])
+        assert fate(stored) == (None, stored, [])
+        assert fate(b"", key=sent, headers=[("h", sent)]) == (stored, b"", [("h", stored)])
+
+
+@pytest.mark.parametrize("text", TEXTS[:6])
+@pytest.mark.parametrize("encode", [avro_map, bson, bincode, pickle.dumps])
+def test_the_lengths_of_an_unknown_format_stay_valid(encode, text):
+    sent, stored = (encode({"note": each, "city": "Berlin"}) for each in sent_and_stored(text))
+    assert fate(sent) == (None, stored, [])
+    assert fate(stored) == (None, stored, [])
+
+
+@pytest.mark.parametrize(
+    "encode",
+    [lambda text: protobuf({"a": text}), lambda text: cbor({"to": text}), msgpack.encode],
+    ids=["Protobuf", "CBOR", "MessagePack"],
+)
+def test_a_known_format_is_binary_without_any_control_byte(encode):
+    sent, stored = map(encode, sent_and_stored(TEXTS[0]))
+    assert not set(sent) & set(CONTROL_BYTES)
+    assert fate(sent) == (None, stored, [])
+    assert fate(sent, is_log_topic=False) == "rejected"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        b"\nTraceback (most recent call last):",
+        b"\n\tat com.example.Shop",
+        "«Bonjour»".encode("latin-1"),
+        "邮箱".encode("gbk") + b"x" * 16,
+        ("ل" * 67).encode(),
+    ],
+)
+def test_text_that_begins_like_a_format_is_not_binary(text):
+    assert not is_binary(text, is_log_topic=False)
+
+
+def test_a_line_that_is_protobuf_by_chance_loses_its_secret():
+    sent, stored = (
+        b"\n" + each.encode().ljust(ord("p") + 1) for each in sent_and_stored("password=«hunter2»")
+    )
+    assert is_binary(sent, is_log_topic=False)
+    assert fate(sent) == (None, stored, [])
+
+
+def test_a_nested_message_may_begin_with_a_printable_tag():
+    sent, stored = (
+        b'\x12/"\x0b%sr ' % each.encode() + b"x" * 32 for each in sent_and_stored(TEXTS[0])
+    )
+    assert fate(sent)[1] == stored
+
+
+def test_a_message_may_have_only_a_nested_one_with_a_printable_tag_and_length():
+    def message(text):
+        inner = protobuf({"a": text, "b": "x" * 48, "c": 900})
+        return b"J%c%s" % (len(inner), inner)
+
+    sent, stored = map(message, sent_and_stored(TEXTS[1]))
+    assert fate(sent)[1] == stored
+
+
+def test_json_in_a_string_stays_valid():
+    _, stored, _ = fate(msgpack.encode(['{"card": 4111111111111111, "password": 7}']))
+    assert json.loads(msgpack.decode(stored)[0]) == {"card": "*" * 14, "password": 0}
+
+
+def test_a_secret_in_an_array_of_numbers_is_overwritten():
+    assert fate(msgpack.encode(list(b"bo@shop.org")))[1] == msgpack.encode(list(b"*" * 11))
+
+
+@pytest.mark.parametrize("regex", [r"^\d{4}$", r"pin\C(\d+)"])
+def test_an_expression_matches_within_a_string_and_across_strings(regex):
+    mask = MaskRule("p", regexes=(regex,))
+    assert fate(msgpack.encode({"pin": "1234"}), mask)[1] == msgpack.encode({"pin": "****"})
+    assert fate(msgpack.encode({"pin": "1234"}), mask, is_log_topic=False) == "rejected"
+
+
+def test_a_binary_key_or_header_with_a_masked_name_is_overwritten_whole():
+    mask = MaskRule("p", fields=("key", "pin"))
+    stored = fate(b"", mask, key=b"\1\2\3", headers=[("pin", b"\4\5")])
+    assert stored == (b"***", b"", [("pin", b"**")])
+
+
+@pytest.mark.parametrize("is_log_topic", [False, True])
+@pytest.mark.parametrize("encode", WITH_NAMES)
+@pytest.mark.parametrize(
+    "name", ["password", "DB_PASSWORD", "userPassword", "pw", "api key", "token", "ssn", "pin"]
+)
+def test_binary_data_with_a_secrets_name_is_rejected(name, encode, is_log_topic):
+    mask = MaskRule("p", tuple(DETECTORS), ("ssn", "user.pin"))
+    data = encode({"user": "ann", name: "hunter2-x9", "city": "Berlin"})
+    assert fate(data, mask, is_log_topic=is_log_topic) == "rejected"
+    assert fate(b"", mask, key=data, is_log_topic=is_log_topic) == "rejected"
+    assert fate(b"", mask, headers=[("h", data)], is_log_topic=is_log_topic) == "rejected"
+
+
+@pytest.mark.parametrize("encode", WITH_NAMES)
+def test_other_names_and_sentences_are_accepted(encode):
+    mask = MaskRule("p", tuple(DETECTORS), ("account.pin",))
+    members = {"token_count": "7", "session": "short", "pin": "1", "m": "password is wrong"}
+    assert fate(encode(members), mask) == (None, encode(members), [])
+    assert fate(encode({"session": "k3madeUp7xq0zw5v1n8m", "a": "b"}), mask) == "rejected"
+
+
+def test_a_passed_record_with_a_name_loses_its_other_secrets():
+    sent, stored = (msgpack.encode({"password": "x", "to": to}) for to in sent_and_stored(TEXTS[0]))
+    assert fate(sent, passes=True) == (None, stored, [])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "password=«hunter2»",
+        " password=«hunter2» user=ann",
+        " invalid password",
+        " password reset for «bo@shop.org»",
+        " 用户password错误 «bo@shop.org»",
+        "«4111111111111111» was declined",
+    ],
+)
+def test_no_line_is_lost_or_keeps_its_secret_because_of_a_stray_byte(text):
+    sent, stored = (each.encode() for each in sent_and_stored(text))
+    for byte in CONTROL_BYTES:
+        for layout in (b"%c%%s" % byte, b"ERROR %%s%c" % byte, b"ERROR %%s%c again" % byte):
+            assert fate(layout % sent) == (None, layout % stored, [])
+
+
+def test_a_stray_byte_within_a_password_hides_no_part_of_it():
+    for size in range(2, 40):
+        sent = b"ERROR login password=%s\1cd" % (b"a" * size)
+        assert fate(sent, PASSWORDS)[1] == b"ERROR login password=%s\1**" % (b"*" * size)
+
+
+def test_compressed_data_has_no_names_by_chance():
+    data = Random(1).randbytes(200_000)
+    assert fate(data, MaskRule("p", ("password",), ("pin",))) == (None, data, [])
+
+
+def test_a_search_finds_a_name_but_no_overwritten_value():
+    assert matches("secret=<password>", msgpack.encode({"password": "hunter2"}))
+    assert matches("secret_field=<pin>", cbor({"pin": "1234"}))
+    assert not matches("secret=<password>", msgpack.encode(["password=*******", 900]))
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_affected"),
+    [
+        (PolicyRule("p", "secret=<password>", 0.0), False),
+        (PolicyRule("p", "secret=<password>", 1.0, MaskRule("p", ("email",))), True),
+        (PolicyRule("p", "NOT secret=<password>", 1.0, MaskRule("p", ("email",))), True),
+    ],
+)
+def test_a_name_makes_no_stored_condition_drop_more_or_mask_less(rule, is_affected):
+    value = msgpack.encode({"password": "x", "to": "bo@shop.org"})
+    batch = stored_batch([(0, NOW_MS, None, value, [])])
+    [result] = rewrite_appends(TopicRules("t", (rule,)), [[batch]])
+    assert bool(result.batches) == is_affected
