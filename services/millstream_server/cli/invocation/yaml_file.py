@@ -25,6 +25,8 @@ _UNKNOWN_KEY = re.compile(r"Object contains unknown field `(.*?)`(?: - at `(\$[^
 _PRINTABLE_KEY = re.compile(r"[^:=]{1,40}")
 # The parser quotes single characters, but also tags and aliases, which may be unquoted secrets.
 _QUOTED_NAME = re.compile(r"\b(tag|handle|alias) ['\"].*", re.DOTALL)
+# What follows the # of an intended comment. The reader returns NUL at the end of the file.
+_COMMENT_GAPS = " \t\r\n\0#"
 _SYNTAX_ADVICE = "use spaces, not tabs, and put a value with special characters in single quotes"
 _TYPE_ADVICE = {
     "Expected `int": "write a whole number without leading zeros, separators or a unit",
@@ -75,7 +77,7 @@ class _Scanner(Scanner):
         """Reject ``order #123``. YAML reads it as ``order``, so a drop would remove more."""
         token: ScalarToken = super().scan_plain()
         is_same_line = self.reader.line == token.end_mark.line
-        if is_same_line and self.reader.peek() == "#" and self.reader.peek(1).isalnum():
+        if is_same_line and self.reader.peek() == "#" and self.reader.peek(1) not in _COMMENT_GAPS:
             problem = "# ends the value; put the value in single quotes, or a space after #"
             raise _ContentError(None, None, problem, token.end_mark)
         return token
