@@ -39,7 +39,9 @@ class _Parsers(TopicItems[pb.Parser, ParserRecord]):
         return record.parser
 
     def _put(self, wanted: ParserRecord, old: ParserRecord | None) -> bool:
-        if old and (old.parser, old.rule) == (wanted.parser, wanted.rule):
+        # The stored rule stays even if this release compiles the definition differently, so that
+        # an unchanged file never changes what the policies match.
+        if old and old.parser == wanted.parser:
             return False
         wanted.updated_by = self.permissions.principal
         wanted.updated_ms = self.transaction.now_ms

@@ -26,6 +26,7 @@ from millstream.record.dead_letters import FailedRecord
 from millstream.testing import Cluster
 from millstream_server.cli.commands.policies.reports import example_lines
 from millstream_server.cli.main import main
+from millstream_server.logs.parsers.topic_parsers import encode_rule
 from tests.cluster.manual import ROOT
 
 pytestmark = pytest.mark.slow
@@ -486,6 +487,22 @@ def test_cluster_apply_shows_how_a_parser_affects_a_policy(run, admin, address, 
     assert "p" not in [info.name for info in admin.list_parsers()]
     run(f"apply {file} --yes", group="cluster")
     assert "parser p unchanged" in run(f"apply {file}", group="cluster")
+
+
+def test_an_unchanged_parser_keeps_its_rule_if_a_release_compiles_it_differently(
+    run, admin, topic, tmp_path, monkeypatch
+):
+    admin.create_policy(Policy("orders", topic, where="order=A-1", drop=True))
+    file = tmp_path / "cluster.yaml"
+    file.write_text(f"parsers: [{{name: kept, topics: {topic}, pattern: '<order>|<message>'}}]")
+    run(f"apply {file} --yes", group="cluster")
+    stored = admin.list_parsers()
+    monkeypatch.setattr(
+        "millstream_server.parser_service.validation.encode_rule",
+        lambda rule: encode_rule(rule) + b" ",
+    )
+    assert "parser kept unchanged" in run(f"apply {file}", group="cluster")
+    assert admin.list_parsers() == stored
 
 
 def test_a_preview_does_not_count_the_lines_that_a_mention_spares(address, admin, topic):
