@@ -283,3 +283,9 @@ def test_the_job_revokes_the_grants_of_the_last_removed_entry(upgrade):
     assert provisioning(removed)[2] == {"source": "helm", "topics": [], "users": [], "acls": []}
     assert confirmation(upgrade(AUTH, f"{AUTH},{confirmation(removed)}")) is None
     assert "provisioning" not in json.dumps([each["metadata"] for each in upgrade(AUTH, AUTH)])
+
+
+def test_repeating_a_failed_upgrade_does_not_skip_its_revocations(upgrade):
+    # The ConfigMap no longer has the ACLs, although the failed Job has revoked nothing.
+    without_acls = f"{AUTH},{TOPIC}"
+    assert provisioning(upgrade(without_acls, AUTH))[2]["source"] == "helm"

@@ -3,9 +3,9 @@
 {{- /* With --reuse-values, a release of an older chart lacks this value. */ -}}
 {{- with .Values.provisioning -}}
   {{- $hasAlerts := or (.alerts).rules (.alerts).destinations (.alerts).prune -}}
-  {{- /* The upgrade that removes the last entries must revoke their grants, and so must its confirmed repetition. */ -}}
+  {{- /* The upgrade that removes the last entries must revoke their grants, and so must its repetitions after a failure. */ -}}
   {{- $installed := include "millstream.installedProvisioning" $ | fromJson -}}
-  {{- $mayRevoke := and $.Values.auth.enabled (or $installed.hasAcls .confirm) -}}
+  {{- $mayRevoke := and $.Values.auth.enabled (or $installed.hasAcls .confirm (and $installed.source (include "millstream.provisioningLogsIn" $))) -}}
   {{- if or .topics .users .acls .parsers .policies $hasAlerts $mayRevoke -}}
     {{- $users := list -}}
     {{- range $index, $user := .users -}}
@@ -47,12 +47,13 @@
 {{/*
 The provisioning of the installed release, as a JSON object.
   hasAcls   whether it declares ACLs
+  source    the name under which it adopts grants, if any
   usedCode  the last value of provisioning.confirm that confirmed an upgrade
 */}}
 {{- define "millstream.installedProvisioning" -}}
 {{- $found := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-provisioning" (include "millstream.fullname" .)) -}}
-{{- $acls := (dig "data" "declaration.json" "{}" $found | fromJson).acls -}}
-{{- dict "hasAcls" (not (empty $acls)) "usedCode" (dig "metadata" "annotations" "millstream/used-confirmation" "" $found) | toJson -}}
+{{- $declaration := dig "data" "declaration.json" "{}" $found | fromJson -}}
+{{- dict "hasAcls" (not (empty $declaration.acls)) "source" $declaration.source "usedCode" (dig "metadata" "annotations" "millstream/used-confirmation" "" $found) | toJson -}}
 {{- end -}}
 
 {{/* Not empty if the Job logs in with the admin token. */}}
