@@ -123,7 +123,7 @@ def test_the_last_records_and_those_since_a_time_are_one_call_away(shell: Shell)
 
 @pytest.mark.full
 def test_a_topic_lives_and_dies(shell: Shell):
-    shell.out("topic", "create", "life", "-p", "2", "-c", "retention.ms=60000")
+    shell.out("topic", "create", "life", "-p", "2", "-c", "retention.ms=60s")
     assert shell.run("topic", "create", "life")[0] == 64 + 6
     shell.out("topic", "create", "life", "--if-not-exists")
     shell.out("topic", "add-partitions", "life", "-n", "1")

@@ -206,7 +206,7 @@ def test_one_question_names_every_risk_of_a_file(apply, admin):
     before = state(admin)
     notes = apply(text, "-q", "--how-to-confirm=set a value", succeeds=False)
     question = notes.partition("millstream: ")[2]
-    for risk in ("policy all: ", "wide: retention would delete", "allow User:gus READ on topic a"):
+    for risk in ("policy all: ", "wide: a retention limit", "allow User:gus READ on topic a"):
         assert risk in question
     assert question.endswith("Apply the file? Cannot ask without a terminal: set a value\n")
     assert state(admin) == before

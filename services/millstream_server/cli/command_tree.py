@@ -104,7 +104,7 @@ _EVERYDAY: Entries = (
         "List, create, configure and delete topics.",
         (
             Command("list", "cli.commands.topics.topic:list_topics", Access.READ, ("ls",)),
-            Command("create", "cli.commands.topics.topic:create", Access.WRITE),
+            Command("create", "cli.commands.topics.topic:create", Access.CONFIRM),
             Command("describe", "cli.commands.topics.topic:describe", Access.READ, ("show",)),
             Command("delete", "cli.commands.topics.topic:delete", Access.CONFIRM, ("rm",)),
             Command("add-partitions", "cli.commands.topics.topic:add_partitions", Access.WRITE),

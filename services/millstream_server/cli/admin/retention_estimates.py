@@ -42,6 +42,11 @@ def effects_of(admin: "Admin", topic: str, changes: Mapping[str, str | None]) ->
     )
 
 
+def effects_of_creation(settings: Mapping[str, str]) -> Effects:
+    """Return the effects of a new topic's valid settings on the records that it will receive."""
+    return Effects(missing_units=_missing_units(settings))
+
+
 def _moved_keys(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
     if not (wanted := (changes.get(key_hash.KEY_PARTITIONER_KEY.name) or "").strip()):
         return ""

@@ -71,7 +71,8 @@ def test_examples_keep_their_lines_in_a_narrow_terminal(help_of):
         ("topic list", []),
         ("consume", ["--dry-run"]),
         ("health", []),
-        ("topic create", ["--dry-run"]),
+        ("topic add-partitions", ["--dry-run"]),
+        ("topic create", ["--dry-run", "--yes"]),
         ("topic delete", ["--dry-run", "--yes"]),
     ],
 )

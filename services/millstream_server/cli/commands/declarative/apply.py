@@ -135,11 +135,10 @@ def apply(
             effects = _when_ready(invocation, deadline_s, lambda: admin.preview_parsers(parsers))
             warn_about_policies(invocation.output, effects)
             risks += [f"policy {each.policy}: the parsers may change its lines" for each in effects]
-        if not invocation.dry_run:
-            risks += topic_risks(invocation, changes) + access.access_risks(acl_plan)
-            # One question names every risk, because --yes confirms them all.
-            if risks:
-                invocation.confirm("\n".join((*risks, "Apply the file?")))
+        risks += topic_risks(invocation, changes) + access.access_risks(acl_plan)
+        # One question names every risk, because --yes confirms them all.
+        if risks and not invocation.dry_run:
+            invocation.confirm("\n".join((*risks, "Apply the file?")))
         changed_parsers = []
         # Policies and alert rules may need the fields of the parsers.
         if parsers:

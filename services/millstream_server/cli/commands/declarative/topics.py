@@ -8,7 +8,7 @@ from millstream import Admin, MillstreamError, TopicInfo
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
-from millstream_server.cli.admin.retention_estimates import Effects, effects_of
+from millstream_server.cli.admin.retention_estimates import Effects, effects_of, effects_of_creation
 from millstream_server.cli.commands.declarative.declaration import DeclaredTopic
 from millstream_server.cli.commands.topics.config import (
     announce_risks,
@@ -82,14 +82,13 @@ def _plan(admin: Admin, topic: DeclaredTopic, existing: TopicInfo | None) -> Top
                 f"{nodes_are(node_ids, 'node')} not running: start all nodes, or declare a "
                 "replicationFactor"
             )
-        return TopicChange(topic, None, Effects())
+        return TopicChange(topic, None, effects_of_creation(topic.settings))
     if settings := topic.missing_settings(existing):
         gateway.alter_configs(admin, topic.name, settings, [], validate_only=True)
     if topic.partitions > len(existing.partitions):
         admin.create_partitions({topic.name: topic.partitions}, validate_only=True)
     # With their units, so that a small value such as 30s is not taken for a mistake.
-    texts = {key: value for key, value in topic.settings.items() if isinstance(value, str)}
-    as_written = {key: texts.get(key, value) for key, value in settings.items()}
+    as_written = {key: topic.settings[key] for key in settings}
     return TopicChange(topic, existing, effects_of(admin, topic.name, as_written))
 
 

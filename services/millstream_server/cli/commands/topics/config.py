@@ -66,8 +66,9 @@ def alter_config(
         gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=True)
         changes = {**wanted, **dict.fromkeys(delete or ())}
         effects = effects_of(admin, topic, changes)
+        risks = announce_risks(invocation, topic, effects)
         if not invocation.dry_run:
-            if risks := announce_risks(invocation, topic, effects):
+            if risks:
                 invocation.confirm("\n".join((*risks, "Change the settings?")))
             gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=False)
         note_change(invocation, topic, changes, effects)
@@ -76,17 +77,14 @@ def alter_config(
 
 def announce_risks(invocation: Invocation, topic: str, effects: Effects) -> list[str]:
     """Warn of missing units before a change, and return a line for each effect that needs a
-    confirmation: keys that move, and records that are unsealed or deleted."""
-    _warn_of_missing_units(invocation, topic, effects)
+    confirmation: keys that move, records that are unsealed or deleted, and missing units."""
     risks = [effects.moved_keys, effects.unsealing]
-    if effects.deleted_amount not in ("", NOTHING) or effects.missing_units:
+    if effects.deleted_amount not in ("", NOTHING):
         risks.append(f"retention would delete {effects.deleted_amount}")
-    return [f"{topic}: {risk}" for risk in risks if risk]
-
-
-def _warn_of_missing_units(invocation: Invocation, topic: str, effects: Effects) -> None:
     if effects.missing_units:
         invocation.output.warn(f"warning: {topic}: {effects.missing_units}")
+        risks.append("a retention limit seems to lack its unit, and would soon delete new records")
+    return [f"{topic}: {risk}" for risk in risks if risk]
 
 
 def note_change(
@@ -95,8 +93,6 @@ def note_change(
     """Print the names of the changed settings, and their effects on the records."""
     verb = "could be changed" if invocation.dry_run else "changed"
     invocation.output.note(f"{topic}: {', '.join(settings)} {verb}")
-    if invocation.dry_run:  # Otherwise the warning has preceded the change.
-        _warn_of_missing_units(invocation, topic, effects)
     if effects.moved_keys:
         invocation.output.note(f"{topic}: {effects.moved_keys}")
     amount, unsealing = effects.deleted_amount, effects.unsealing

@@ -2,6 +2,7 @@
 
 from base64 import b64decode
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -9,6 +10,7 @@ import typer
 from millstream.shared.wording import counted, format_size
 from millstream_metadata.topics import key_hash
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.retention_estimates import effects_of_creation
 from millstream_server.cli.commands.topics import config as topic_config
 from millstream_server.cli.commands.topics import tiers
 from millstream_server.cli.commands.topics.deleted_records import (
@@ -148,6 +150,7 @@ def create(
 ) -> None:
     """Create topics.
 
+    The command asks before it sets a tiny retention without a unit, such as `retention.ms=30`.
     This example creates a topic that accepts writes while two of its three replicas are in sync:
 
         millstream topic create orders -p 6 -r 3 -c min.insync.replicas=2
@@ -155,13 +158,18 @@ def create(
     from millstream import MillstreamError
 
     wanted = parse_assignments(configs or (), "-c")
+    effects = effects_of_creation(wanted)
     created = []
     with invocation.admin() as admin:
         for name in topics:
+            create_topic = partial(gateway.create_topic, admin, name, partitions, replicas, wanted)
             try:
-                topic = gateway.create_topic(
-                    admin, name, partitions, replicas, wanted, validate_only=invocation.dry_run
-                )
+                if effects.missing_units:
+                    create_topic(validate_only=True)  # An existing topic needs no confirmation.
+                    risks = topic_config.announce_risks(invocation, name, effects)
+                    if not invocation.dry_run:
+                        invocation.confirm("\n".join((*risks, "Create the topic?")))
+                topic = create_topic(validate_only=invocation.dry_run)
             except MillstreamError as error:
                 if not if_not_exists or error.code != "TOPIC_ALREADY_EXISTS":
                     raise

@@ -222,6 +222,28 @@ def test_a_tiny_limit_without_a_unit_gets_a_warning_and_a_question(operator, mon
         assert operator.described() == 30
 
 
+@pytest.mark.parametrize(
+    "command",
+    ["topic create {name} -c retention.ms={value} --if-not-exists", "cluster apply {file}"],
+)
+def test_a_new_topic_with_a_tiny_limit_needs_a_unit_or_a_confirmation(operator, tmp_path, command):
+    def create(name, value, options="", exit_code=0):
+        file = tmp_path / "declaration"
+        file.write_text(f"topics: [{{name: {name}, settings: {{retention.ms: {value}}}}}]")
+        words = command.format(name=name, value=value, file=file)
+        return operator.run(f"{words} {options}", exit_code)
+
+    with operator.started():
+        assert "retention.ms=30d" in create("bare", 30, "--dry-run")
+        printed = create("bare", 30, "-q", exit_code=1)
+        assert "retention.ms=30d" in printed
+        assert "pass --yes" in printed
+        assert "bare" not in operator.run("topic list")
+        create("bare", 30, "--yes")
+        assert "add a unit" not in create("bare", 30)
+        assert "add a unit" not in create("brief", "30s")
+
+
 def test_a_terminal_is_asked_before_compaction_unseals_a_topic(operator, tmp_path, monkeypatch):
     file = tmp_path / "declaration"
     file.write_text("topics: [{name: logs, settings: {cleanup.policy: compact}}]")

@@ -28,7 +28,7 @@ def topic(cluster, capsys):
 @pytest.mark.parametrize("flags", [(), ("--dry-run",)])
 def test_a_setting_without_effect_gets_a_note(topic, flags):
     name = f"inert{len(flags)}"
-    created = topic("create", name, "-c", "preallocate=true", "-c", "retention.ms=5", *flags).err
+    created = topic("create", name, "-c", "preallocate=true", "-c", "retention.ms=5d", *flags).err
     assert "preallocate is only stored. Has no effect" in created
     assert "retention.ms" not in created
     topic("create", name, "--if-not-exists")
