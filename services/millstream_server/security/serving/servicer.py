@@ -344,7 +344,7 @@ def _altered_user(request: pb.AlterUserRequest, names: Names) -> dict[str, Any]:
     return {"user": clipped(request.name), "change": "set" if sets else "delete"}
 
 
-def _acl_texts(messages: Any, source: str) -> dict[str, Any]:
+def _acl_texts(messages: Any, source: str = "") -> dict[str, Any]:
     texts = listed(" ".join(str(message).split()) or "all" for message in messages)
     return {"acls": texts, "acl_source": clipped(source)} if source else {"acls": texts}
 
