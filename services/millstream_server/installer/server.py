@@ -142,7 +142,9 @@ def server(
     changes |= {name: value for name, value in limits.items() if value}
     previous_text = installation.starting_text(host.lower())
     text, config = installation.with_settings(previous_text, changes)
-    _check_archive_retention(invocation, config, is_new_archive="archive.url" in changes)
+    if config.archives_with_default_retention:
+        _, previous = installation.with_settings(previous_text, {})
+        _demand_archive_retention(invocation, is_new_archive=not previous.archive_url)
     if backup_url and not config.backup_overdue_ms and "backup.overdue.ms" not in changes:
         text, config = installation.with_settings(text, {"backup.overdue.ms": backups.OVERDUE})
     https_files = {}
@@ -184,13 +186,9 @@ def server(
         backups.schedule_backups(invocation.output, backup_url)
 
 
-def _check_archive_retention(
-    invocation: Invocation, config: "NodeConfig", *, is_new_archive: bool
-) -> None:
+def _demand_archive_retention(invocation: Invocation, *, is_new_archive: bool) -> None:
     """Raise UsageError for a new archive without a retention. An installed one only gets a warning,
     because certificate renewals and upgrades repeat the command."""
-    if not config.archives_with_default_retention:
-        return
     problem = (
         "the default retention also deletes archived records after 7 days, so the archive would "
         "keep nothing longer than the disk: pass --retention, such as 365d, or -1 for no limit"

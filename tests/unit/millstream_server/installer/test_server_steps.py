@@ -85,9 +85,12 @@ def test_a_new_archive_needs_a_retention(installed, capsys):
     assert "--retention" not in capsys.readouterr().err
 
 
-def test_an_installed_archive_without_a_retention_does_not_fail_a_renewal(installed, capsys):
+@pytest.mark.parametrize("repeated", [[], [f"archive.url={BUCKET}"]])
+def test_an_installed_archive_without_a_retention_does_not_fail_a_renewal(
+    installed, capsys, repeated
+):
     installed.settings["archive.url"] = BUCKET
-    server.server(Invocation(Output()))
+    server.server(Invocation(Output()), settings=repeated)
     assert "pass --retention" in capsys.readouterr().err
 
 
