@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from millstream import Admin, NewTopic, Producer
+from millstream import Admin, NewTopic, Producer, TopicPartition
 from millstream_metadata.metadata_version import LATEST_VERSION, OLDEST_VERSION
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
@@ -117,9 +117,13 @@ def test_the_last_release_opens_a_folder_whose_version_was_held(name, tmp_path):
     try:
         node.start()
         with Admin(bootstrap_servers=node.address) as admin:
-            admin.create_topics([NewTopic("held", configs={"segment.bytes": "1024"})])
-        with Producer(bootstrap_servers=node.address) as producer:
-            sent = producer.send_and_wait("held", b"value", key=b"key")
+            admin.create_topics([NewTopic("held", 1, configs={"segment.bytes": "1024"})])
+            held = TopicPartition("held", 0)
+            admin.alter_group_offsets("held", {held: 0})
+            with Producer(bootstrap_servers=node.address) as producer:
+                sent = producer.send_and_wait("held", b"value", key=b"key")
+            # Only a later commit has a lifetime.
+            admin.alter_group_offsets("held", {held: 1})
         node.stop()
 
         last = released.python(released.unpack_release(tmp_path, LAST_RELEASE))
@@ -132,5 +136,6 @@ def test_the_last_release_opens_a_folder_whose_version_was_held(name, tmp_path):
         assert (again.partition, again.offset) == (sent.partition, sent.offset + 1)
         with Admin(bootstrap_servers=node.address) as admin:
             assert admin.describe_configs(["held"])["held"]["segment.bytes"].value == "1024"
+            assert admin.list_group_offsets("held")[held].offset == 1
     finally:
         node.stop()
