@@ -589,6 +589,7 @@ class Settings:
             self.coordinator,
             offsets_retention_minutes=1,
             is_offsets_retention_explicit=is_explicit,
+            idle_groups_measured_max=0,
             expiry_interval_ms=_RETENTION_MS,
         )
 

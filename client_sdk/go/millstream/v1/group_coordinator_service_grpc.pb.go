@@ -88,6 +88,8 @@ type GroupCoordinatorServiceClient interface {
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
 	// Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
 	// the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
+	// If a shard has more than 50 idle groups, the shortest-lived are dormant. A dormant group is listed without its lag and its
+	// partitions, unless the request names groups or a topic.
 	DescribeLag(ctx context.Context, in *DescribeLagRequest, opts ...grpc.CallOption) (*DescribeLagResponse, error)
 	// Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
@@ -277,6 +279,8 @@ type GroupCoordinatorServiceServer interface {
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
 	// Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
 	// the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
+	// If a shard has more than 50 idle groups, the shortest-lived are dormant. A dormant group is listed without its lag and its
+	// partitions, unless the request names groups or a topic.
 	DescribeLag(context.Context, *DescribeLagRequest) (*DescribeLagResponse, error)
 	// Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)

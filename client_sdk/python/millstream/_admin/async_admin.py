@@ -388,8 +388,8 @@ class AsyncAdmin:
         """Return the lag of the given groups, or of all groups. Unknown groups are omitted.
 
         Pass ``topic`` to get only the groups that use this topic, and only their lag in it. The
-        result names the coordinators that did not respond. A group that has been idle for seven
-        days has a lag only if you name it or its topic.
+        result names the coordinators that did not respond. A dormant group (one of very many idle
+        groups) has a lag only if you name it or its topic.
         """
         return await _monitoring.describe_lag(
             self._operation(), group_ids, topic, include_partitions

@@ -88,6 +88,8 @@ class GroupCoordinatorServiceStub:
     DescribeLag: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeLagRequest, _group_coordinator_service_pb2.DescribeLagResponse]
     """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
     the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
+    If a shard has more than 50 idle groups, the shortest-lived are dormant. A dormant group is listed without its lag and its
+    partitions, unless the request names groups or a topic.
     """
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
@@ -152,6 +154,8 @@ class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
     DescribeLag: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeLagRequest, _group_coordinator_service_pb2.DescribeLagResponse]  # type: ignore[assignment]
     """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
     the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
+    If a shard has more than 50 idle groups, the shortest-lived are dormant. A dormant group is listed without its lag and its
+    partitions, unless the request names groups or a topic.
     """
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
@@ -279,6 +283,8 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_group_coordinator_service_pb2.DescribeLagResponse, _abc.Awaitable[_group_coordinator_service_pb2.DescribeLagResponse]]:
         """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
         the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
+        If a shard has more than 50 idle groups, the shortest-lived are dormant. A dormant group is listed without its lag and its
+        partitions, unless the request names groups or a topic.
         """
 
     @_abc_1.abstractmethod

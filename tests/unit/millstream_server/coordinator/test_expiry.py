@@ -43,7 +43,7 @@ def test_a_group_expires_only_if_it_is_idle_and_all_offsets_are_below_the_log_st
 
 
 def test_one_offset_in_use_keeps_the_others_of_its_group():
-    shard = StoredShard()
+    shard = StoredShard(idle_groups_measured_max=0)
     commit(shard, {FIRST: 3})
     pause(shard, 6, {})
     commit(shard, {SECOND: 5})
@@ -89,7 +89,7 @@ def test_an_explicit_retention_ignores_the_log_start_once_the_cluster_applies_it
 
 
 def test_a_kept_group_writes_nothing_and_is_dormant_until_its_next_commit():
-    shard = StoredShard()
+    shard = StoredShard(idle_groups_measured_max=0)
     commit(shard, {FIRST: 3})
     pause(shard, 8, {})
     assert (len(shard.log), shard.group.is_dormant, shard.core.expiry.kept) == (1, True, {FIRST})
@@ -97,6 +97,24 @@ def test_a_kept_group_writes_nothing_and_is_dormant_until_its_next_commit():
     assert shard.group.is_dormant
     commit(shard, {FIRST: 4})
     assert not shard.group.is_dormant
+
+
+def test_the_longest_lived_idle_groups_do_not_become_dormant():
+    shard = StoredShard(idle_groups_measured_max=1)
+    for group in ("monthly", "monthly", "once"):
+        commit(shard, {FIRST: 3}, group)
+        pause(shard, 1, {})
+
+    def dormant():
+        return [name for name, group in shard.core.state.groups.items() if group.is_dormant]
+
+    pause(shard, 8, {})
+    assert dormant() == ["once"]
+    shard.take_over()
+    assert dormant() == ["once"]
+    commit(shard, {FIRST: 4}, "monthly")
+    pause(shard, 1, {})
+    assert dormant() == []
 
 
 def test_a_full_shard_evicts_the_shortest_lived_idle_group_first():

@@ -4,6 +4,10 @@ offsets in use).
 An offset is *idle* if nothing has used it for ``offsets.retention.minutes``. If an operator has set
 that time, an idle offset expires, as in Kafka. By default, it stays while a returning consumer can
 resume from it, because a Kafka client without an offset skips to the end of the log.
+
+A group is idle if it has no members and only idle offsets. The longest-lived idle groups are still
+sampled, so that alerts can warn before retention deletes their unread records. The others are
+*dormant*, which bounds the cost of programs that generate their group ids.
 """
 
 from collections.abc import Mapping
@@ -58,19 +62,20 @@ class GroupExpiry:
     def loaded(self, now: Moment) -> None:
         """Find the dormant groups after the replay, and plan the first search."""
         self._due_ms = now.monotonic_ms + self._config.expiry_interval_ms
-        for group in self._state.groups.values():
-            _note_dormancy(group, self._idle_offsets(group, now)[0])
+        self._note_dormancy(self._idle_groups(now))
 
     def expire(self, now: Moment) -> GroupResult[None]:
         """Delete the expired offsets and the groups that have nothing left. If the shard was full,
-        also evict dormant groups."""
+        also evict idle groups."""
         changes, was_full = GroupResultBuilder(self._state), self._is_full
         self.kept = set()
         for group in list(self._state.groups.values()):
             self._expire_offsets(group, changes, now)
             if self._is_left_over(group, now):
                 self._delete(group, changes)
-        has_space = not was_full or self._evict(changes)
+        idle = self._idle_groups(now)
+        self._note_dormancy(idle)
+        has_space = not was_full or self._evict(idle, changes)
         self._offsets.forget_replaced()
         self._due_ms = now.monotonic_ms + self._config.expiry_interval_ms
         self._due_if_full_ms = now.monotonic_ms + (0 if has_space else _FULL_INTERVAL_MS)
@@ -103,13 +108,29 @@ class GroupExpiry:
         ]
         return idle, len(idle) == len(unsubscribed)
 
+    def _idle_groups(self, now: Moment) -> list[ConsumerGroup]:
+        """Return the idle groups. Those that were in use only briefly come first, because most of
+        them had a generated id."""
+        idle = (
+            group
+            for group in self._state.groups.values()
+            if group.committed_offsets
+            and not (group.member_count or group.pending_offsets)
+            and self._idle_offsets(group, now)[1]
+        )
+        return sorted(idle, key=_use_of)
+
+    def _note_dormancy(self, idle: list[ConsumerGroup]) -> None:
+        dormant = set(idle[: max(0, len(idle) - self._config.idle_groups_measured_max)])
+        for group in self._state.groups.values():
+            group.is_dormant = group in dormant
+
     def _expire_offsets(
         self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment
     ) -> None:
         """By default, a group's idle offsets expire together. With only some of them, a returning
         consumer could not tell that the log has deleted records in the other partitions."""
         idle, are_all = self._idle_offsets(group, now)
-        _note_dormancy(group, idle)
         if self._ignores_log_starts or (are_all and not self._can_resume(group, idle)):
             delete_offsets(group, idle, changes)
         elif are_all:
@@ -134,13 +155,11 @@ class GroupExpiry:
             and not self._rebalancer.expects_member(group.group_id, now)
         )
 
-    def _evict(self, changes: GroupResultBuilder) -> bool:
-        """Delete dormant groups, and return True if the shard then has enough space. Groups that
-        were in use only briefly come first, because most of them had a generated id."""
+    def _evict(self, idle: list[ConsumerGroup], changes: GroupResultBuilder) -> bool:
+        """Delete the first idle groups, and return True if the shard then has enough space."""
         groups, limit = self._state.groups, self._config.groups_per_shard_max
         excess = max(0, len(groups) - limit + max(1, int(limit * _EVICTED_SHARE)))
-        dormant = sorted((group for group in groups.values() if group.is_dormant), key=_use_of)
-        for group in dormant[:excess]:
+        for group in idle[:excess]:
             _log.warning(
                 "deleted an idle group and its offsets, because its shard is full",
                 action="delete unused groups, and let programs reuse their group ids",
@@ -148,18 +167,13 @@ class GroupExpiry:
                 used_for_ms=_use_of(group)[0],
             )
             self._delete(group, changes)
-        return len(dormant) >= excess
+        return len(idle) >= excess
 
     def _delete(self, group: ConsumerGroup, changes: GroupResultBuilder) -> None:
         delete_offsets(group, sorted(group.committed_offsets), changes)
         if group.metadata is not None:
             changes.emit(GroupMetadataRecord(group.group_id, None))
         self._rebalancer.forget(group.group_id)
-
-
-def _note_dormancy(group: ConsumerGroup, idle: list[Partition]) -> None:
-    is_in_use = group.member_count or group.pending_offsets
-    group.is_dormant = not is_in_use and 0 < len(idle) == len(group.committed_offsets)
 
 
 def _empty_since_ms(group: ConsumerGroup) -> int:

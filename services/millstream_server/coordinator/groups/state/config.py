@@ -44,6 +44,8 @@ class CoordinatorConfig(Struct, frozen=True):
     empty_group_retention_ms: int = 0
     # How often expired offsets are searched for. A search visits every committed offset.
     expiry_interval_ms: int = 600_000
+    # The number of idle groups in a shard whose lag is still sampled. The others are dormant.
+    idle_groups_measured_max: int = 50
 
     # These limits bound the memory that a client can use in the coordinator (invariant 40, bounded
     # resources).
@@ -98,7 +100,12 @@ class CoordinatorConfig(Struct, frozen=True):
 
     def validate(self) -> None:
         """Raise a ValueError that names the invalid field."""
-        may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
+        may_be_zero = (
+            "lag_interval_ms",
+            "rebalance_delay_ms",
+            "empty_group_retention_ms",
+            "idle_groups_measured_max",
+        )
         no_numbers = ("is_offsets_retention_explicit", "shards", "transactions")
         for name in self.__struct_fields__:
             lowest = 0 if name in may_be_zero else 1

@@ -103,8 +103,8 @@ class ConsumerGroup:
         self.classic_bytes = 0
         # The member that left last. It is not stored, so it may be unknown after a failover.
         self.last_departed: MemberMetadata | ClassicMember | None = None
-        # True if the group has no members and only idle offsets. It is not stored: ``GroupExpiry``
-        # sets it, and any record of the group clears it.
+        # True for an idle group whose lag is not sampled. It is not stored: ``GroupExpiry`` sets
+        # it, and any record of the group clears it.
         self.is_dormant = False
 
     # Properties

@@ -2508,6 +2508,8 @@ export const GroupCoordinatorService: GenService<{
   /**
    * Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
    * the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
+   * If a shard has more than 50 idle groups, the shortest-lived are dormant. A dormant group is listed without its lag and its
+   * partitions, unless the request names groups or a topic.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.DescribeLag
    */
