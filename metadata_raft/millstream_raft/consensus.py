@@ -139,6 +139,8 @@ class ConsensusStatus(Struct, frozen=True):
     history_id: int | None = None
     #: True if this blank node takes no part until the other voters have admitted it.
     awaits_admission: bool = False
+    #: The voters whose reports this empty node still needs for a first election.
+    awaited_voters: frozenset[int] = frozenset()
     #: The other history of each voter that has sent this node a message from one.
     strangers: Mapping[int, int] = {}
 

@@ -9,11 +9,19 @@ RaftDirectoryError
 └── DirectoryDamaged  durably written data is missing or corrupt
 """
 
+from collections.abc import Iterable
+
 #: The advice for an operator when a voter's disk is lost or corrupt.
 REPLACE_DISK = (
     "run 'millstream format --replace-lost-disk' on an empty folder while all other metadata nodes "
     "are up (docs/operating/troubleshooting.md)"
 )
+
+
+def describe_awaited_voters(voter_ids: Iterable[int]) -> str:
+    """Explain to an operator why an empty voter holds no election."""
+    listed = ", ".join(map(str, sorted(voter_ids)))
+    return f"the first election waits until metadata node {listed} reports an empty folder too"
 
 
 def describe_other_history(
@@ -22,7 +30,7 @@ def describe_other_history(
     """Explain to an operator why a node must not work with a metadata node of another history."""
     return (
         f"node {node_id} belongs to history {history_id:x} of the cluster's metadata, but metadata "
-        f"node {other_id} belongs to history {other_history_id:x}. This happens after most "
+        f"node {other_id} belongs to history {other_history_id:x}. This happens after all "
         "metadata nodes have started with empty folders, and have begun a new cluster with the "
         "same id. Nothing was deleted. Find out which nodes have the data before you empty any "
         "folder (docs/operating/troubleshooting.md)"

@@ -24,8 +24,6 @@ class RaftConfig(Struct, frozen=True):
     #: While terms follow each other quickly, the three timeouts above grow by a common factor,
     #: until the minimum election timeout reaches this value.
     election_backoff_max_ms: int = 5_000
-    #: Blank voters wait this long for a missing voter before they begin a history without it.
-    first_election_wait_ms: int = 10_000
     #: The node writes a snapshot and trims the journal after this many entries or bytes. This
     #: limits the startup time and the memory usage, since the whole journal is kept in memory.
     snapshot_entries: int = 5_000

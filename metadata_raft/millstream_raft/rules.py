@@ -65,6 +65,9 @@ class RaftRule(Enum):
     #: A voter takes part only in its own history of the log. Otherwise a voter that lost its disk
     #: can elect an outdated voter (``own_history``).
     OWN_HISTORY_ONLY = auto()
+    #: Empty voters begin a history only after all voters have reported being empty. Otherwise a
+    #: majority with unmounted disks begins a second history (``first_election``).
+    BEGIN_ONLY_IF_ALL_EMPTY = auto()
 
 
 ALL_RULES = frozenset(RaftRule)

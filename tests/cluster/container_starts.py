@@ -53,6 +53,17 @@ def wait_ready(cluster: LocalCluster, *names: str) -> None:
         wait_until(lambda port=port: is_ready("127.0.0.1", port), f"{name} is ready")
 
 
+def wait_logged(cluster: LocalCluster, name: str, text: str) -> None:
+    path = cluster.node(name).log_path
+    wait_until(lambda: text in path.read_text(), f"{name} logs {text!r}")
+
+
+def wait_until_it_awaits(cluster: LocalCluster, name: str, awaited: str) -> None:
+    """Wait until a voter logs that it lacks the report of only one other voter. It is not ready."""
+    wait_logged(cluster, name, f"until metadata node {cluster.node(awaited).node_id} reports")
+    assert not is_ready("127.0.0.1", cluster.node(name).admin_port)
+
+
 def create(cluster: LocalCluster, *names: str) -> None:
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         admin.create_topics([NewTopic(name, partitions=2) for name in names])

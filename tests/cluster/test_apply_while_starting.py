@@ -1,4 +1,4 @@
-"""``millstream cluster apply`` on a new cluster of which only two of three nodes have started."""
+"""``millstream cluster apply`` on a new cluster in which only two of three brokers have started."""
 
 from dataclasses import replace
 
@@ -21,15 +21,15 @@ def test_no_topic_is_created_until_the_third_node_has_started(tmp_path, capsys, 
     file.write_text("topics: [{name: single, replicationFactor: 1}, {name: logs}]")
     with LocalCluster.create(tmp_path, config={"kafka.listener": ""}) as reserved:
         plan = reserved.plan
-        nodes = [
-            replace(node, config=node.config | COMBINED) for node in plan.with_role("metadata")
-        ]
+        voters = plan.with_role("metadata")
+        nodes = [replace(node, config=node.config | COMBINED) for node in voters]
         command = ["cluster", "apply", str(file), "-b", nodes[0].address]
         with (
-            LocalCluster(replace(plan, nodes=nodes[:2])) as early,
+            LocalCluster(replace(plan, nodes=[*nodes[:2], voters[2]])) as early,
             LocalCluster(replace(plan, nodes=nodes[2:])) as late,
         ):
             early.start()
+            early.kill(voters[2].name)  # The first election needed it, but not its broker.
             assert main([*command, "--timeout=5s"])
             notes = capsys.readouterr().err
             assert "replication factor 2, because node 3 is not running" in notes

@@ -51,7 +51,7 @@ def start_nodes(terminal, folder, node_file, commands, port):
     for node_id in NODE_IDS:
         terminal.check(replace(commands, code=format_command.format(node_id)))
     for node_id in NODE_IDS:
-        # No node is ready before a second one runs, so this waits for no output.
+        # No node is ready before all of them run, so this waits for no output.
         terminal.start(replace(commands, code=serve_command.format(node_id), output="…\n"))
 
 

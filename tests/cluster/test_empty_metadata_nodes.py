@@ -8,7 +8,16 @@ from pathlib import Path
 import pytest
 
 from millstream_server.local_cluster import LocalCluster
-from tests.cluster.container_starts import begin, create, format_folder, planned, topics, wait_ready
+from tests.cluster.container_starts import (
+    begin,
+    create,
+    format_folder,
+    planned,
+    topics,
+    wait_logged,
+    wait_ready,
+    wait_until_it_awaits,
+)
 from tests.waiting import wait_until
 
 INTACT, OUTDATED, EMPTIED = VOTERS = ("metadata-1", "metadata-2", "metadata-3")
@@ -36,9 +45,11 @@ def format_empty(cluster: LocalCluster, name: str) -> None:
     assert format_folder(cluster.node(name)).returncode == 0
 
 
-def wait_logged(cluster: LocalCluster, name: str, text: str) -> None:
-    path = cluster.node(name).log_path
-    wait_until(lambda: text in path.read_text(), f"{name} logs {text!r}")
+def mount_again(cluster: LocalCluster, name: str) -> None:
+    cluster.kill(name)
+    data = cluster.node(name).folder / "data"
+    shutil.rmtree(data)
+    data.with_name("unmounted").rename(data)
 
 
 def files_of(cluster: LocalCluster, name: str, pattern: str) -> dict[Path, bytes]:
@@ -71,14 +82,31 @@ def test_an_empty_voter_elects_no_outdated_one_and_needs_the_operators_confirmat
     assert {"early", "later", "last"} <= topics(cluster)
 
 
-@pytest.mark.full
-def test_nodes_stop_at_the_history_of_two_empty_voters_and_continue_with_the_old_disks(cluster):
-    kept = {INTACT: "data/metadata/journal", BROKER: "data/log/*/*.log"}
-    before = {name: files_of(cluster, name, pattern).keys() for name, pattern in kept.items()}
+def test_two_empty_voters_wait_for_the_third_and_continue_with_the_old_disks(cluster):
     for name in (OUTDATED, EMPTIED):
         format_empty(cluster, name)
-    begin(cluster, OUTDATED, EMPTIED)
-    wait_ready(cluster, OUTDATED, EMPTIED)
+    for name in (OUTDATED, EMPTIED, BROKER):
+        cluster.restart(name)
+    for name in (OUTDATED, EMPTIED):
+        wait_until_it_awaits(cluster, name, INTACT)
+
+    for name in (OUTDATED, EMPTIED):
+        mount_again(cluster, name)
+    for name in VOTERS:
+        cluster.restart(name)
+    wait_ready(cluster, *VOTERS, BROKER)
+    assert {"early", "later"} <= topics(cluster)
+
+
+@pytest.mark.full
+def test_nodes_stop_at_the_history_of_all_empty_voters_and_continue_with_the_old_disks(cluster):
+    kept = {INTACT: "data/metadata/journal", BROKER: "data/log/*/*.log"}
+    before = {name: files_of(cluster, name, pattern).keys() for name, pattern in kept.items()}
+    for name in VOTERS:
+        format_empty(cluster, name)
+    begin(cluster, *VOTERS)
+    wait_ready(cluster, *VOTERS)
+    mount_again(cluster, INTACT)
     for name, pattern in kept.items():
         cluster.restart(name)
         wait_logged(cluster, name, "have begun a new cluster with the same id")
@@ -86,10 +114,7 @@ def test_nodes_stop_at_the_history_of_two_empty_voters_and_continue_with_the_old
         assert files_of(cluster, name, pattern).keys() == before[name] != set()
 
     for name in (OUTDATED, EMPTIED):
-        cluster.kill(name)
-        data = cluster.node(name).folder / "data"
-        shutil.rmtree(data)
-        data.with_name("unmounted").rename(data)
+        mount_again(cluster, name)
     begin(cluster, *VOTERS, BROKER)
     wait_ready(cluster, *VOTERS, BROKER)
     assert {"early", "later"} <= topics(cluster)

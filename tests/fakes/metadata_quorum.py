@@ -27,10 +27,7 @@ from tests.fakes.raft_cluster import stop_node
 
 # The process may pause for a moment, which must not cause an election.
 PATIENT = RaftConfig(
-    election_timeout_min_ms=1_000,
-    election_timeout_max_ms=2_000,
-    leader_fallback_ms=3_000,
-    first_election_wait_ms=1,
+    election_timeout_min_ms=1_000, election_timeout_max_ms=2_000, leader_fallback_ms=3_000
 )
 
 

@@ -147,7 +147,6 @@ class LayeredNode:
             "election_timeout_min_ms": NEVER_MS,
             "election_timeout_max_ms": 2 * NEVER_MS,
             "leader_fallback_ms": NEVER_MS,
-            "first_election_wait_ms": 0,
             "append_bytes_max": cluster.append_bytes_max,
             "snapshot_part_bytes": cluster.snapshot_part_bytes,
             **config,

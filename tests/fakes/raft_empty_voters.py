@@ -6,11 +6,13 @@ voter with a log, the voter starts blank. A blank voter that meets a history ask
 and an operator replaces the disk of a voter that is refused.
 
 In most schedules, a majority always keeps its data, and no voter may stop. In the others, any
-number of disks is lost. A second history may then begin, but neither history may lose an entry.
+number of disks is lost. A second history may then begin, but only once all voters of the first have
+lost their disks, and neither history may lose an entry.
 """
 
 from collections.abc import Callable
 from functools import partial
+from itertools import permutations
 from typing import Any
 
 from millstream_raft.joining.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
@@ -24,6 +26,9 @@ from tests.fakes.raft_witness import Violation
 
 _ROUNDS_MAX = 100
 _DISASTER_CHANCE = 0.3
+# In these schedules, all reports arrive before the first fault, so the others may elect a leader
+# without a voter that has lost its empty folder.
+_REPORTED_CHANCE = 0.6
 
 
 def _blank_at_first(make: Callable[..., Any], cluster: Any, node: int, files: Any = None) -> Any:
@@ -51,11 +56,23 @@ class EmptyVoterSchedule(Schedule):
         #: By history: the longest applied log, and the leader of each term.
         self._logs: dict[int, list[str]] = {}
         self._terms: dict[int, dict[int, int]] = {}
+        #: The voters that belonged to a history when the first disk was lost, and kept theirs.
+        self._keepers: set[int] | None = None
+        self._reconnect()
+        if self.chance.random() < _REPORTED_CHANCE:
+            for link in permutations(self.cluster.ids, 2):
+                self.cluster.network.deliver(*link)
         for node in self.chance.sample(self.cluster.ids, self.chance.randint(0, count // 2)):
             self.crash(node)
             self._unformatted.add(node)
         self.events += [self.lose_disk, self.lose_power, self.let_in]
         self.weights += [2.0, 1.0, 6.0]
+
+    def _reconnect(self) -> None:
+        """Make the voters report again. Unlike these links, a real connection cannot lose its first
+        message and stay open."""
+        self.cut(self.cluster.ids, self.cluster.ids)
+        self.join_all()
 
     # Events.
 
@@ -70,6 +87,7 @@ class EmptyVoterSchedule(Schedule):
         if is_survivable or (self.is_disaster and self.cluster.acknowledged()):
             if node in self.up:
                 self.crash(node)
+            self._keepers = (self._intact if self._keepers is None else self._keepers) - {node}
             self._intact.discard(node)
             self._lost.add(node)
             self._unformatted.add(node)
@@ -190,7 +208,7 @@ class EmptyVoterSchedule(Schedule):
                 if not voter.core.non_voting_until:
                     self._intact.add(voter.node_id)
                     self._lost.discard(voter.node_id)
-        if len(self._logs) > 1 and not self.is_disaster:
+        if len(self._logs) > 1 and (not self.is_disaster or self._keepers != set()):
             raise Violation("a second history began")
 
     def _look_at(self, voter: Any, history: int) -> None:
@@ -214,11 +232,12 @@ class EmptyVoterSchedule(Schedule):
         """Run until every voter has been let in, which a majority with its data always achieves."""
         if self.is_disaster:
             return
+        for node in self.up:
+            self.cluster[node].files.crash_at = None
+        self._reconnect()
         for number in range(_ROUNDS_MAX):
             for node in list(self.disks):
                 self.start(node)
-            for node in self.up:
-                self.cluster[node].files.crash_at = None
             self.cluster.network.held.clear()
             self.join_all()
             if not any(self.cluster[node].is_current for node in self.up) or number % 10 == 9:

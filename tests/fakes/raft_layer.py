@@ -57,7 +57,7 @@ def empty_voter_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule
 
 def schedule_for(rule: RaftRule) -> Callable[..., Schedule]:
     """Return the kind of schedule that can show that a rule is needed."""
-    if rule is RaftRule.OWN_HISTORY_ONLY:
+    if rule in (RaftRule.OWN_HISTORY_ONLY, RaftRule.BEGIN_ONLY_IF_ALL_EMPTY):
         return empty_voter_schedule
     return membership_schedule if rule in MEMBERSHIP_RULES else layer_schedule
 

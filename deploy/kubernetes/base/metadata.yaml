@@ -36,7 +36,7 @@ metadata:
 spec:
   serviceName: millstream-metadata
   replicas: 3
-  # A metadata node is ready only once a majority runs, so the pods must start together.
+  # The metadata nodes of a new cluster are ready only once all of them run, so the pods must start together.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate

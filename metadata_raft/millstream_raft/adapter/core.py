@@ -21,11 +21,16 @@ from millstream_raft.membership.members import (
     membership_command,
 )
 from millstream_raft.protocol.election_backoff import ElectionBackoff
-from millstream_raft.protocol.first_election import FirstElectionWait
+from millstream_raft.protocol.first_election import FirstElection
 from millstream_raft.protocol.membership_history import MembershipHistory
 from millstream_raft.protocol.message_filter import MessageFilter, NodeView
 from millstream_raft.protocol.non_voting import NonVotingPeriod, shows_loss
-from millstream_raft.protocol.own_history import FOUNDING_INDEX, Meeting, OwnHistory
+from millstream_raft.protocol.own_history import (
+    FOUNDING_INDEX,
+    Meeting,
+    OwnHistory,
+    proposes_history,
+)
 from millstream_raft.protocol.timeout_extension import TimeoutExtension
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
@@ -100,11 +105,9 @@ class RaftCore:
         self._history = OwnHistory(history, journal, random)
         #: True after this blank node has met an established history, until ``admit`` is called.
         self.awaits_admission = False
-        self._first_election: FirstElectionWait | None = None
-        if self.history_id is None:
-            self._first_election = FirstElectionWait(
-                set(voter_ids) - {node_id}, config.first_election_wait_ms, clock.monotonic_ms()
-            )
+        self._first_election = FirstElection(
+            set(voter_ids) - {node_id} if RaftRule.BEGIN_ONLY_IF_ALL_EMPTY in rules else ()
+        )
         self._snapshots = snapshots
         self._apply, self._dump, self._restore = apply, dump, restore
         self._send = send
@@ -165,12 +168,8 @@ class RaftCore:
             not self._non_voting.lasts(max(self.commit_index, self.applied_index))
             and self._left_term is None
             and self.node_id in self.membership.voters
-            and not self._waits_for_first_election()
+            and not self.awaited_voters
         )
-
-    def _waits_for_first_election(self) -> bool:
-        wait = self._first_election
-        return bool(wait and self.history_id is None and wait.lasts(self._clock.monotonic_ms()))
 
     def receive(self, sender: int, envelope: RaftEnvelope) -> None:
         """Process a message from another metadata node. The sender need not be a member as far as
@@ -195,6 +194,8 @@ class RaftCore:
                 return
             case RequestVote() if self._non_voting.until:
                 return
+            case RequestVote() if self.awaited_voters and proposes_history(envelope.message):
+                return
             case LeaderLeaves(stand):
                 if (envelope.sender_term, sender) == (self.term, self.leader_id):
                     self._leader_seen_ms = None
@@ -215,8 +216,7 @@ class RaftCore:
     def _accepts_history(self, sender: int, envelope: RaftEnvelope) -> bool:
         if self.awaits_admission:
             return False
-        if self._first_election is not None:
-            self._first_election.note_message(sender, self._clock.monotonic_ms())
+        self._first_election.note_message(sender, envelope)
         other = envelope.history if RaftRule.OWN_HISTORY_ONLY in self._rules else None
         meeting = self._history.meet(
             sender,
@@ -268,8 +268,11 @@ class RaftCore:
         if self.leader_id is None:  # elections may have failed for lack of this connection
             self._cancel_backoff()
         self._node._SyncObj__transport._onNodeConnected(VoterNode(peer))
-        if self.history_id is None and not (self.awaits_admission or self._non_voting.until):
-            self._send_message(peer, TermNotice())  # This ends the peer's FirstElectionWait.
+        if self._knows_no_history():
+            self._send_message(peer, TermNotice())  # The report for the peer's ``FirstElection``.
+
+    def _knows_no_history(self) -> bool:
+        return self.history_id is None and not (self.awaits_admission or self._non_voting.until)
 
     def disconnected(self, peer: int) -> None:
         """Record that messages can no longer be sent to a voter."""
@@ -431,6 +434,12 @@ class RaftCore:
     def history_id(self) -> int | None:
         """The id of this node's established history, or None while the node is blank."""
         return self._history.established_id
+
+    @property
+    def awaited_voters(self) -> frozenset[int]:
+        """The voters that must report an empty log before this node helps to begin a history."""
+        is_waiting = self._knows_no_history() and self._history.is_empty
+        return self._first_election.awaited if is_waiting else frozenset()
 
     @property
     def strangers(self) -> Mapping[int, int]:

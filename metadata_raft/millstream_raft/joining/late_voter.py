@@ -1,7 +1,7 @@
 """Decides when a voter with an empty folder may join a cluster that already has a log.
 
-Volumes are attached and container images are pulled at different speeds. When the last voter starts
-for the first time, the others may therefore already have elected a leader and written entries. This
+A voter misses the first election if it crashes or is cut off after its report (``first_election``),
+and releases up to 0.7.0 held that election without a voter that had never started. This
 *newcomer* looks like a voter that lost its disk. The difference is that no other voter has ever
 received a message from it: before a voter acts on the first message from another voter, it durably
 records the sender (``vote.VoteState.unseen``). The messages of a blank voter are exempt, because

@@ -243,6 +243,7 @@ class RaftDriver:
             is_member=core.node_id in core.membership.members,
             history_id=core.history_id,
             awaits_admission=core.awaits_admission,
+            awaited_voters=core.awaited_voters,
             strangers=core.strangers,
         )
 

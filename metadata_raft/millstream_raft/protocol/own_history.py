@@ -13,8 +13,8 @@ anything. Every other history must admit it first; see ``late_voter``.
    and never changes. A blank voter has only empty entries.
 
 An empty voter thus never helps a voter with a log, however outdated that is, and whether or not the
-two have ever exchanged a message. A majority of empty voters does begin a second history, because
-it looks like a first installation. A node stops when it meets another history that has a leader.
+two have ever exchanged a message. A second history begins only if all voters are empty; see
+``first_election``. A node stops when it meets another history that has a leader.
 
 A history that a release up to 0.6.0 began has the id 0. So has the log of a voter that ran such a
 release in a newer history, once a snapshot has replaced entry 2. That voter takes the id of a
@@ -77,6 +77,11 @@ class OwnHistory:
         """The id of this voter's history, or None while the voter is blank."""
         return self._file.established_id
 
+    @property
+    def is_empty(self) -> bool:
+        """True while this voter is blank, and does not have the first entry of any history."""
+        return self.established_id is None and self._logged_id() is None
+
     def note_committed(self, index: int) -> None:
         """Establish the history once its first entry is committed."""
         if index >= FOUNDING_INDEX and self.established_id is None:
@@ -91,7 +96,7 @@ class OwnHistory:
         """Return the history that accompanies a message of this node."""
         if self.established_id is not None:
             return History(self.established_id, True, self._file.had_old_voters)
-        if _proposes_history(message):
+        if proposes_history(message):
             return History(self._proposed_id(term), is_established=False)
         return History(self._logged_id(), is_established=False)
 
@@ -142,7 +147,7 @@ class OwnHistory:
             return Meeting.ACCEPT
         if is_admitted:
             return Meeting.IGNORE
-        if _proposes_history(message):
+        if proposes_history(message):
             if self._logged_id() is None:
                 self._file.witness(sender, other.history_id)
             return Meeting.ACCEPT  # A voter with a log learns the term, and denies its vote.
@@ -175,5 +180,6 @@ def _meet_other_history(message: Message, *, has_leader: bool) -> Meeting:
     return Meeting.IGNORE if isinstance(message, RequestVote) else Meeting.STOP
 
 
-def _proposes_history(message: Message) -> bool:
+def proposes_history(message: Message) -> bool:
+    """Return True for the vote request of a candidate with an empty log."""
     return isinstance(message, RequestVote) and message.last_log_index == FIRST_ENTRY.index

@@ -31,6 +31,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
+from millstream_raft.directory_errors import describe_awaited_voters
 from millstream_raft.interfaces import FailStop
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.log_survey import survey_logs
@@ -135,11 +136,10 @@ class Controller:
             metadata = {"leader_id": str(leader_id), "leader_address": address}
             if index := self._consensus.committed_membership.index:
                 metadata["membership_index"] = str(index)
-        return ServiceError(
-            Reason.NOT_CONTROLLER,
-            f"node {self._identity.node_id} is not the active controller",
-            metadata,
-        )
+        message = f"node {self._identity.node_id} is not the active controller"
+        if awaited := self._consensus.status().awaited_voters:
+            message += f": {describe_awaited_voters(awaited)}"
+        return ServiceError(Reason.NOT_CONTROLLER, message, metadata)
 
     async def execute(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
         """Decide a write and commit it."""

@@ -20,7 +20,11 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import CLUSTER_TOO_OLD, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
+from millstream_raft.directory_errors import (
+    REPLACE_DISK,
+    RaftDirectoryError,
+    describe_awaited_voters,
+)
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
 from millstream_server.cluster.clock.cluster_clock import ClusterClock
@@ -690,13 +694,24 @@ class Node:
         except ServiceError as error:
             if error.reason in (Reason.NODE_ID_IN_USE, Reason.CLUSTER_MISMATCH):
                 raise NodeStartError(str(error)) from None
-            _log.warning("waiting for the metadata quorum", reason=str(error))
+            self._warn_of_wait(error)
         assert self._view is not None
         if not self._view.image.version:  # The quorum may have had no leader at the start.
             if self._metadata is not None and self._metadata.has_met_old_voter:
                 raise NodeStartError(CLUSTER_TOO_OLD)
             await self._check_running_version()
         return None
+
+    def _warn_of_wait(self, error: ServiceError) -> None:
+        if self._metadata and (awaited := self._metadata.consensus.status().awaited_voters):
+            _log.warning(
+                "this node's metadata folder is empty, so it waits for all other metadata nodes",
+                reason=describe_awaited_voters(awaited),
+                action="for a new cluster, start all metadata nodes; if this node had data, stop "
+                "it and mount its disk (docs/operating/troubleshooting.md)",
+            )
+        else:
+            _log.warning("waiting for the metadata quorum", reason=str(error))
 
     # Stopping
 

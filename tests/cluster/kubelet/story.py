@@ -16,6 +16,7 @@ from tests.cluster.kubelet.applications import application, python
 from tests.cluster.kubelet.certificates import Certificates
 from tests.cluster.kubelet.kubelet import Kubelet
 from tests.cluster.kubelet.manifests import Manifests, Pod
+from tests.waiting import until
 
 TOPIC, PARTITIONS = "orders", 6
 # The value of num.partitions after the upgrade.
@@ -98,14 +99,24 @@ class Story:
 
     async def start_one_after_another(self) -> None:
         """Start the cluster, and delete one pod as soon as it runs. Images are pulled and volumes
-        are attached at different speeds, so the last pod of every workload starts after the others
-        have formed a cluster."""
-        hasty = self._kubelet.create(self._sets[0].pods()[0])
+        are attached at different speeds, so the voters wait for one of them, and the last pod of
+        every other workload starts after the cluster has formed."""
+        [voters] = [each for each in self._sets if each.name.endswith(("-metadata", "-node"))]
+        hasty = self._kubelet.create(voters.pod(0))
         await hasty.takes_signals("millstream")
         if not await hasty.delete():
             raise StoryError(f"{hasty.pod.name} was deleted while it started, and did not end")
-        self._kubelet.pending = {each.pods()[-1].name for each in self._sets}
+        self._kubelet.pending = {each.pods()[-1].name for each in self._sets if each != voters}
         self._kubelet.start_controller()
+        if voters.replicas > 1:
+            self._kubelet.pending.add(late := voters.pod(1).name)
+            pods = self._kubelet.pods
+            await until(
+                lambda: "the first election waits" in pods[hasty.pod.name].log("millstream"),
+                self._kubelet.report,
+                timeout_s=_PATIENCE_S,
+            )
+            self._kubelet.pending.remove(late)
         await self._kubelet.wait_ready(_PATIENCE_S)
         self._kubelet.pending.clear()
         await self._kubelet.wait_ready(_PATIENCE_S)

@@ -22,7 +22,8 @@ SEEDS = {
     RaftRule.ONE_CHANGE_AT_A_TIME: 14,
     RaftRule.OWN_TERM_BEFORE_CHANGE: 5,
     RaftRule.OWN_TERM_BEFORE_LEARNERS: 47,
-    RaftRule.OWN_HISTORY_ONLY: 252,
+    RaftRule.OWN_HISTORY_ONLY: 6,
+    RaftRule.BEGIN_ONLY_IF_ALL_EMPTY: 59,
 }
 
 

@@ -30,10 +30,6 @@ def test_late_voters_join_and_lost_disks_do_not_pass_for_them(count):
     assert min(happened["admitted"], happened["refused"], happened["replaced"]) > 0
 
 
-def test_an_admitted_voter_does_not_stop_for_losing_the_first_entry_of_a_history():
-    assert play_out(empty_voter_schedule(50853)).happened["admitted"]
-
-
 def blank(cluster: Cluster, node_id: int) -> LayeredNode:
     return LayeredNode(cluster, node_id, blank_folder(node_id, cluster.ids))
 
@@ -42,17 +38,26 @@ def restart(cluster: Cluster, node_id: int, *, is_empty: bool = False) -> None:
     cluster.network.remove(node_id)
     files = blank_folder(node_id, cluster.ids) if is_empty else cluster[node_id].files.after_kill()
     cluster.nodes[node_id] = LayeredNode(cluster, node_id, files)
+    for other in cluster.network.receivers.keys() - {node_id}:
+        cluster[other].connected(node_id)
 
 
-def installed(*running: int) -> Cluster:
-    """Return a new cluster in which A has committed "first" with the other running voters."""
+def reported() -> Cluster:
+    """Return a new cluster in which all voters have reported to each other."""
     cluster = Cluster(blank)
-    for missing in set(cluster.ids) - set(running):
-        cluster.network.remove(missing)
+    for node_id in cluster.ids:
+        restart(cluster, node_id)
+    cluster.network.deliver_all()
+    return cluster
+
+
+def installed() -> Cluster:
+    """Return a new cluster in which A has committed "first"."""
+    cluster = reported()
     cluster[A].campaign()
-    cluster.step(running)
+    cluster.step()
     cluster[A].put("first")
-    cluster.step(running)
+    cluster.step()
     assert cluster.acknowledged() == ["first"]
     return cluster
 
@@ -64,13 +69,13 @@ def let_each_stand(cluster: Cluster, *running: int) -> None:
 
 
 def test_a_first_installation_gives_all_voters_one_random_history():
-    cluster = installed(A, B, C)
+    cluster = installed()
     (history_id,) = {cluster[node].core.history_id for node in cluster.ids}
     assert history_id > 0
 
 
 def test_a_first_installation_survives_a_crash_of_its_first_leader_while_a_voter_is_missing():
-    cluster = Cluster(blank)
+    cluster = reported()
     cluster.network.remove(C)
     cluster[A].campaign()
     cluster.network.deliver(A, B)
@@ -83,7 +88,7 @@ def test_a_first_installation_survives_a_crash_of_its_first_leader_while_a_voter
 
 
 def test_a_leader_whose_first_entry_was_never_committed_joins_the_history_of_the_others():
-    cluster = Cluster(blank)
+    cluster = reported()
     cluster[A].campaign()
     cluster.network.deliver(A, B)
     cluster.network.deliver(B, A)
@@ -99,7 +104,7 @@ def test_a_leader_whose_first_entry_was_never_committed_joins_the_history_of_the
 
 
 def test_an_empty_voter_does_not_elect_an_outdated_voter_that_has_never_heard_from_it():
-    cluster = installed(A, B, C)
+    cluster = installed()
     cluster.network.remove(B)
     cluster[A].put("second")
     cluster.step([A, C])
@@ -121,7 +126,7 @@ def test_an_empty_voter_does_not_elect_an_outdated_voter_that_has_never_heard_fr
 def test_an_empty_voter_does_not_continue_a_history_with_a_voter_that_saw_only_its_start(
     last_index,
 ):
-    cluster = Cluster(blank)
+    cluster = reported()
     cluster[A].campaign()
     while cluster[B].term == 0 or cluster[B].last_index < last_index:
         cluster.network.deliver_all()
@@ -131,16 +136,27 @@ def test_an_empty_voter_does_not_continue_a_history_with_a_voter_that_saw_only_i
     restart(cluster, B)
     restart(cluster, C, is_empty=True)
     let_each_stand(cluster, B, C)
-    assert cluster[A].core.history_id not in (None, cluster[B].core.history_id)
+    assert cluster[A].core.history_id is not None
+    assert [cluster[node].core.history_id for node in (B, C)] == [None, None]
 
 
-def test_a_voter_that_meets_the_history_of_two_empty_voters_stops_and_keeps_its_log():
-    cluster = installed(A, B, C)
+def begin_second_history(cluster: Cluster) -> None:
+    """All voters start empty. A then stops, and has its old disk at its next start."""
+    intact = cluster[A]
+    for node in cluster.ids:
+        cluster.network.remove(node)
+    for node in cluster.ids:
+        restart(cluster, node, is_empty=True)
+    cluster.network.deliver_all()
     cluster.network.remove(A)
-    restart(cluster, B, is_empty=True)
-    restart(cluster, C, is_empty=True)
     let_each_stand(cluster, B, C)
+    cluster.nodes[A] = intact
+
+
+def test_a_voter_that_meets_a_second_history_stops_and_keeps_its_log():
+    cluster = installed()
     before = cluster[A].entries()
+    begin_second_history(cluster)
     restart(cluster, A)
     with pytest.raises(NodeStopped, match=r"node 1 belongs to history .* Nothing was deleted"):
         cluster.step()
@@ -163,7 +179,7 @@ def without_history_file(cluster: Cluster, node_id: int) -> None:
 
 
 def with_several_entries() -> Cluster:
-    cluster = installed(A, B, C)
+    cluster = installed()
     for value in ("second", "third"):
         cluster[A].put(value)
         cluster.step()
@@ -199,10 +215,7 @@ def test_a_second_history_does_not_take_over_an_intact_voter_of_an_earlier_relea
     cluster = with_several_entries()
     without_history_file(cluster, A)
     before = cluster[A].entries()
-    cluster.network.remove(A)
-    restart(cluster, B, is_empty=True)
-    restart(cluster, C, is_empty=True)
-    let_each_stand(cluster, B, C)
+    begin_second_history(cluster)
     restart(cluster, A)
     with pytest.raises(NodeStopped, match="node 1 belongs to history 0 "):
         cluster.step()
@@ -211,7 +224,7 @@ def test_a_second_history_does_not_take_over_an_intact_voter_of_an_earlier_relea
 
 
 def test_two_empty_voters_begin_no_history_if_they_reach_a_voter_that_has_one():
-    cluster = installed(A, B, C)
+    cluster = installed()
     restart(cluster, A)
     restart(cluster, B, is_empty=True)
     restart(cluster, C, is_empty=True)
@@ -219,32 +232,97 @@ def test_two_empty_voters_begin_no_history_if_they_reach_a_voter_that_has_one():
     assert [cluster[node].core.history_id for node in (B, C)] == [None, None]
 
 
-@pytest.mark.parametrize(
-    ("third", "wait_ms"), [("blank", 0), ("missing", 10_000), ("intact", None)]
-)
-def test_blank_voters_wait_a_limited_time_for_the_third_before_they_begin_a_history(third, wait_ms):
-    cluster = installed(A, B, C)
+def test_two_empty_voters_wait_for_the_third_without_a_time_limit():
+    cluster = installed()
     for node in cluster.ids:
         cluster.network.remove(node)
-    for node in cluster.ids if third == "blank" else (B, C):
-        files = blank_folder(node, cluster.ids)
-        cluster.nodes[node] = LayeredNode(cluster, node, files, first_election_wait_ms=10_000)
-    for node in (A, B, C) if third == "blank" else (B, C):
-        for other in set(cluster.ids) - {node}:
-            cluster[node].connected(other)
-    cluster.step([B, C], rounds=1)
+    for node in (B, C):
+        restart(cluster, node, is_empty=True)
+    for _ in range(2):
+        let_each_stand(cluster, B, C)
+        cluster.clock.advance(86_400_000)
+    for node in (B, C):
+        assert (cluster[node].term, cluster[node].core.awaited_voters) == (0, {A})
+
+    restart(cluster, A, is_empty=True)
     let_each_stand(cluster, B, C)
-    assert (cluster[B].core.history_id is not None) == (wait_ms == 0)
-    if third == "intact":
-        restart(cluster, A)
-        let_each_stand(cluster, A)
-    cluster.clock.advance(10_000)
+    assert any(cluster[node].is_current for node in (B, C))
+
+
+def test_a_voter_that_crashes_after_its_report_does_not_delay_the_first_election():
+    cluster = reported()
+    cluster.network.remove(C)
+    let_each_stand(cluster, A, B)
+    assert cluster[B].is_current
+    restart(cluster, C)
+    cluster.step()
+    assert cluster[C].core.awaits_admission
+    assert not cluster[C].core.awaited_voters
+
+
+def test_a_voter_that_restarts_before_the_first_election_needs_all_reports_again():
+    cluster = reported()
+    cluster.network.remove(C)
+    restart(cluster, B)
+    let_each_stand(cluster, A, B)
+    assert not any(cluster[node].leads for node in (A, B))
+    restart(cluster, C)
+    let_each_stand(cluster, A, B, C)
+    assert all(cluster[node].core.history_id for node in cluster.ids)
+
+
+def test_a_voter_with_outdated_reports_begins_no_history_with_a_voter_that_lost_its_disk():
+    cluster = reported()
+    cluster.network.isolate(A, cluster.ids)
     let_each_stand(cluster, B, C)
-    assert (cluster[B].core.history_id is None) == (wait_ms is None)
+    cluster.network.remove(B)
+    cluster.network.remove(C)
+    cluster.network.heal()
+    restart(cluster, C, is_empty=True)
+    assert not cluster[A].core.awaited_voters
+    let_each_stand(cluster, A, C)
+    assert not any(cluster[node].leads for node in (A, C))
+
+
+def acknowledged_first_entry() -> Cluster:
+    """Return a cluster in which B has the first entry, and does not know that it is committed."""
+    cluster = reported()
+    cluster[A].campaign()
+    while cluster[B].last_index < 2:
+        cluster.network.deliver_all()
+    cluster.network.deliver(B, A)
+    cluster.network.remove(B)
+    cluster.step([A, C])
+    assert cluster[A].is_current
+    assert cluster[B].core.history_id is None
+    return cluster
+
+
+def test_a_voter_with_only_the_first_entry_of_a_history_does_not_count_as_empty():
+    cluster = acknowledged_first_entry()
+    for node in (A, C):
+        cluster.network.remove(node)
+    for node in (A, C):
+        restart(cluster, node, is_empty=True)
+    restart(cluster, B)
+    let_each_stand(cluster, A, B, C)
+    assert not any(cluster[node].leads for node in cluster.ids)
+    assert cluster[A].core.awaited_voters == {B}
+
+
+def test_an_admitted_voter_does_not_stop_for_losing_the_first_entry_of_a_history():
+    cluster = acknowledged_first_entry()
+    assert cluster[A].core.peer(B)[1] == 2
+    restart(cluster, B, is_empty=True)
+    cluster[A].put("first")
+    cluster.step()
+    cluster[B].core.admit(RecoveryPoint(A, cluster[A].term, cluster[A].last_index))
+    cluster.step()
+    assert cluster[B].log == ["first"]
 
 
 def test_an_empty_voter_follows_a_leader_of_an_earlier_release():
-    cluster = Cluster(blank)
+    cluster = reported()
     append = AppendEntries(1, 2, RaftPosition(1, 0), (LogEntry(b"", 2, 1),))
     cluster[B].receive(A, encode(RaftEnvelope(1, append)).SerializeToString())
     cluster[B].tick()
@@ -253,7 +331,7 @@ def test_an_empty_voter_follows_a_leader_of_an_earlier_release():
 
 def waiting_with_a_log() -> tuple[Cluster, RecoveryPoint]:
     """Return a cluster in which A awaits its admission, with an entry of another history."""
-    cluster = Cluster(blank)
+    cluster = reported()
     cluster[A].campaign()
     cluster.network.deliver(A, B)
     cluster.network.deliver(B, A)

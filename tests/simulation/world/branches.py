@@ -51,6 +51,8 @@ _COUNTED = {
     "faults_in_mirrors": "61: fault during a mirror",
     "catch_up_copies": "62: sealed segment verified for a catch-up",
     "faults_in_catch_ups": "62: fault during a catch-up",
+    "late_voters": "69: first election waited for a voter",
+    "crashes_before_first_election": "69: voter crashed before the first election",
 }
 #: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (

@@ -266,6 +266,8 @@ class Plan:
     # False lets every handover time out at once, so that leaders move abruptly.
     # Logs then diverge, and leaders are deposed without knowing it.
     hands_over: bool = True
+    # True if a voter first starts long after the other nodes, and a voter crashes soon afterwards.
+    has_late_voter: bool = False
 
     @property
     def erases(self) -> bool:

@@ -4,16 +4,22 @@ There is one committed log, which no fault affects, and voters apply it with a l
 true leader at a time, although deposed leaders may still believe that they lead. The seed draws
 these faults: two apparent leaders, late commits of a deposed leader's entries, lost outcomes of
 both committed and dropped entries, lagging voters, elections, and loss of the majority.
+
+Production's ``FirstElection`` decides when the first leader may be elected.
 """
 
 from dataclasses import dataclass
+from itertools import permutations
 from random import Random
 from typing import Protocol
 
+from millstream_raft.protocol.first_election import FirstElection
+from millstream_raft.raft_messages import History, RaftEnvelope, TermNotice
 from tests.simulation.world.loop import SimLoop
 from tests.simulation.world.network import Network
 
 TICK_S = 0.05
+_EMPTY_REPORT = RaftEnvelope(0, TermNotice(), History(None, is_established=False))
 
 
 @dataclass(slots=True)
@@ -41,6 +47,7 @@ class Voter(Protocol):
 
     node_id: int
     applied: int
+    first_election: FirstElection
 
     @property
     def host(self) -> str:
@@ -138,13 +145,25 @@ class Quorum:
                 self._lost_majority_at = None
                 self._depose()
             return
+        if not self.term:
+            self._exchange_reports()
         if self._election_at is None:
             self._election_at = self.loop.now + self.random.uniform(*self.faults.election_s)
         if self.loop.now >= self._election_at:
             self._elect()
 
+    def _exchange_reports(self) -> None:
+        for sender, receiver in permutations(self.running.values(), 2):
+            if self.network.reaches(sender.host, receiver.host):
+                receiver.first_election.note_message(sender.node_id, _EMPTY_REPORT)
+
     def _elect(self) -> None:
         able = [voter for _, voter in sorted(self.running.items()) if self.has_majority(voter)]
+        if not self.term:
+            able = [voter for voter in able if not voter.first_election.awaited]
+            if 2 * len(able) <= len(self.voter_ids):
+                self._election_at = None  # The last report will precede the election by a timeout.
+                return
         if not able:
             return
         leader = self.random.choice(able)

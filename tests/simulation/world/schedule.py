@@ -27,6 +27,7 @@ from tests.simulation.world.compacted_logs import KeyedSends, differing_keys, mi
 from tests.simulation.world.consumers.paused_groups import PAUSE_S, PausedGroups
 from tests.simulation.world.consumers.workload import Consumers
 from tests.simulation.world.faults import FaultInjector
+from tests.simulation.world.first_start import start_cluster
 from tests.simulation.world.groups import Groups
 from tests.simulation.world.kafka.findings import Findings
 from tests.simulation.world.kafka.reader import KafkaReader
@@ -248,7 +249,7 @@ class _Schedule:
 
     def _play(self) -> None:
         world, plan = self._world, self._plan
-        world.boot_all()
+        start_cluster(world, plan)
         for topic in plan.topics:
             self._operator.create(topic)
         made = self._operator.made

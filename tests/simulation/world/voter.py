@@ -18,6 +18,7 @@ from millstream_raft.consensus import (
     VoterStatus,
 )
 from millstream_raft.membership.members import Membership
+from millstream_raft.protocol.first_election import FirstElection
 from tests.simulation.world.process import Process
 from tests.simulation.world.quorum import Quorum
 
@@ -41,6 +42,7 @@ class ModelConsensus:
         voters = addresses or dict.fromkeys(quorum.voter_ids, "")
         self.membership = self.committed_membership = Membership(0, voters)
         self.initial_voter_ids = frozenset(voters)
+        self.first_election = FirstElection(voters.keys() - {node_id})
         self._quorum = quorum
         self._process = process
         self.node_id = node_id
@@ -283,6 +285,7 @@ class ModelConsensus:
             journal_syncs=0,
             non_voting_until=0,
             history_id=self._quorum.history_id,
+            awaited_voters=frozenset() if self._quorum.term else self.first_election.awaited,
             voters={
                 voter_id: VoterStatus(voter_id, voter_id in self._quorum.running, 0)
                 for voter_id in self._quorum.voter_ids

@@ -49,7 +49,7 @@ from tools.figures import integer, print_result
 # A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
 # The planted bugs rely on lower seeds.
-_FIRST_EVENTS_SEED = 30
+_FIRST_UNPLANTED_SEED = 30
 _KINDS = (
     "groups",
     "consumers",
@@ -95,6 +95,8 @@ _WITH_BACKUPS, _WITH_BACKUP_SCENE = (27, 32, 34, 9), 38
 _WITH_CLONES = 30
 # Of every 11 seeds, so that they meet every other kind.
 _WITH_CLOCKS = 5
+# Of every 7 seeds, for the same reason.
+_WITH_LATE_VOTER = 3
 # Of every 200 seeds.
 _WITH_POLICIES = (103, 108, 129, 148, 163, 188)
 _WITH_SCHEMAS = (141, 181)
@@ -151,14 +153,21 @@ def main() -> int:
 def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int], Plan]:
     """Return the function that draws the schedule of a seed, for a value of SCHEDULES."""
     draw = _schedules_without_events(kind, faults=faults, replicas=replicas)
-    return lambda seed: _perhaps_with_events(draw(seed))
+    if not faults:
+        return lambda seed: _perhaps_with_events(draw(seed))
+    return lambda seed: _perhaps_with_late_voter(_perhaps_with_events(draw(seed)))
+
+
+def _perhaps_with_late_voter(plan: Plan) -> Plan:
+    is_chosen = plan.seed >= _FIRST_UNPLANTED_SEED and plan.seed % 7 == _WITH_LATE_VOTER
+    return replace(plan, has_late_voter=True) if is_chosen and plan.voters > 1 else plan
 
 
 def _perhaps_with_events(plan: Plan) -> Plan:
     """Half of the sealed schedules have records with a schema. The checks of policies and queues
     read only plain values."""
     is_suitable = plan.sealing and not (plan.has_policies or plan.queue)
-    is_chosen = plan.seed >= _FIRST_EVENTS_SEED and Random(f"{plan.seed}/mix").random() < 0.5
+    is_chosen = plan.seed >= _FIRST_UNPLANTED_SEED and Random(f"{plan.seed}/mix").random() < 0.5
     return with_events(plan) if is_suitable and is_chosen else plan
 
 

@@ -10,7 +10,7 @@ its own. `helm template` cannot see whether one exists, and so renders the polic
 {{- define "millstream.podManagementPolicy" -}}
 {{- $root := first . -}}
 {{- if gt (int (last .).voters) 1 -}}
-  {{- /* A metadata node is ready only once a majority runs. */ -}}
+  {{- /* The metadata nodes of a new cluster are ready only once all of them run. */ -}}
   Parallel
 {{- else -}}
   {{- $isConnected := not (empty (include "millstream.isConnected" $root)) -}}

@@ -1,6 +1,6 @@
 """The history of the metadata to which a broker or coordinator belongs (invariant 69, histories).
 
-If most metadata nodes start with empty folders, they begin a new history, which lacks all topics.
+If all metadata nodes start with empty folders, they begin a new history, which lacks all topics.
 A node stores its history's id at its first registration, and metadata nodes of any other history
 then reject it before it can act on their image.
 """

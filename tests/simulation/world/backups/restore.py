@@ -11,6 +11,7 @@ from tests.simulation.world.backups.secrets import is_secret
 from tests.simulation.world.backups.seeding_crashes import SeedingCrashes
 from tests.simulation.world.checks import Violation
 from tests.simulation.world.clients import Reader
+from tests.simulation.world.first_start import start_cluster
 from tests.simulation.world.nodes import Machine
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.world import World
@@ -55,7 +56,7 @@ class Restore:
         """Read all records during the restore, and again without the backup. Raises Violation."""
         world, bucket = self._world, self._world.archive.bucket.objects
         bucket.update(self._objects)
-        world.boot_all()
+        start_cluster(world, self._plan)
         self._until(lambda: world.decisions.newest and world.decisions.newest.backups.origin)
         if self._plan.faults:
             self._inject_faults()

@@ -129,13 +129,22 @@ async def test_all_metadata_survives_a_restart(quorum: Quorum) -> None:
         await view.stop()
 
 
-async def test_a_new_cluster_has_the_latest_version_before_its_last_voter_starts(tmp_path):
+async def test_a_new_cluster_has_the_latest_version_if_a_voter_stops_after_its_report(tmp_path):
     quorum = Quorum(tmp_path, 3)
     seen = []
+
+    def awaited() -> set[frozenset[int]]:
+        return {quorum.apps[node_id].consensus.status().awaited_voters for node_id in (1, 2)}
+
     try:
         await asyncio.gather(quorum.start(1), quorum.start(2))
         for app in quorum.apps.values():
             app.controller.on_activity(lambda _, one=app.controller: seen.append(one.image))
+        await until(lambda: awaited() == {frozenset({3})})
+        assert "until metadata node 3 reports" in str(quorum.apps[1].controller.not_controller())
+        await quorum.start(3)
+        await until(lambda: awaited() == {frozenset()})
+        await quorum.stop(3)
         await until(quorum.active)
         image = seen[0] if seen else quorum.apps[quorum.active()].controller.image
         assert image.metadata_version == image.initial_metadata_version == LATEST_VERSION

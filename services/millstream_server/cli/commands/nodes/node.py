@@ -206,8 +206,9 @@ def format_(
         )
     elif not join and "metadata" in loaded.config.process_roles and len(loaded.config.voters) > 1:
         invocation.output.note(
-            "The node is one of the cluster's initial voters. If the running cluster's "
-            "controller.quorum.voters never named it, delete the folder, and pass --join."
+            "The node is one of the initial voters, which must all run before a new cluster "
+            "starts. If the running cluster's controller.quorum.voters never named it, delete the "
+            "folder, and pass --join."
         )
     if join:
         invocation.output.note(
