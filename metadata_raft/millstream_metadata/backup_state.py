@@ -63,6 +63,12 @@ class BackupState(Struct, frozen=True):
         return replace(self, copies=(*self.copies, copy)[-REMEMBERED_TOPICS_MAX:])
 
     @property
+    def restored_url(self) -> str:
+        """The location of the backup that the cluster was created from, or an empty string."""
+        origin = self.origin
+        return f"{origin.url.rstrip('/')}/{origin.root}" if origin and origin.url else ""
+
+    @property
     def is_importing(self) -> bool:
         """True while the cluster lacks some topics of the backup that it is created from."""
         return self.origin is not None and not self.origin.is_imported

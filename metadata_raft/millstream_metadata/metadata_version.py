@@ -31,6 +31,8 @@ KEY_HASH_VERSION = 18
 GRANT_SOURCES_VERSION = 18
 #: The version from which every leader can apply a mask to a compacted topic (release 0.8.0).
 COMPACTED_MASKS_VERSION = 18
+#: The version from which the cluster can forget a deleted backup (release 0.8.0).
+FORGOTTEN_BACKUPS_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 #: Why a node stops that has met running nodes below ``OLDEST_VERSION``.

@@ -15,7 +15,7 @@ def command_runner(capsys):
         capsys.readouterr()
         code = main([*arguments, "-b", cluster.bootstrap_servers])
         output = "".join(capsys.readouterr())
-        assert bool(code) == fails, output
+        assert fails is None or bool(code) == fails, output
         return output
 
     return run

@@ -56,9 +56,14 @@ def test_a_restored_cluster_shares_a_url_with_its_original(run, tmp_path):
         assert "in 2 topics" in run("backup verify store", 1)
         assert old not in run("restore --topic kept --as copy --from store --dry-run", at=new)
         assert run("restore --topic kept --from store", 70, new).endswith("with --as")
-        run("erase leak line --yes", at=new)
+        assert "this cluster was restored from" in run("erase leak line --yes", 1, new)
         line = f"restore --topic leak --as copy --from store --backup {old}"
         assert "another cluster's backup" in run(line, 67, new)
+        run("backup store", at=new)
+        [original] = tmp_path.glob(f"store/*/{old}")
+        assert f"forget {original.as_uri()}" in run("erase leak line", 1, new)
+        run(f"backup forget {original.as_uri()} --yes", at=new)
+        run("erase leak line", at=new)
     finally:
         node.kill()
 

@@ -34,7 +34,7 @@ def node(folder):
         yield cluster
 
 
-def test_headers_are_erased_and_the_command_counts_keys_and_names(node, folder, run):
+def test_headers_and_keys_are_erased_and_the_command_fails_for_names(node, folder, run):
     run(node, "topic", "create", "people", "-p", "1")
     with Producer(client(node)) as producer:
         producer.send("people", b"kept", key=b"ann")
@@ -46,11 +46,10 @@ def test_headers_are_erased_and_the_command_counts_keys_and_names(node, folder, 
     for blank in ("", '""'):
         output = run(node, "erase", "people", "started", blank, *CONFIRMED, fails=True)
         assert "unset variable" in output
-    output = run(node, "erase", "people", "jdoe", *CONFIRMED)
-    assert "erased 3 records" in output
-    assert "the text remains in 3 further records" in output
-    assert "the text remains in 3 further records" in run(node, "erase", "people", "jdoe")
-    assert "key: user:jdoe" in run(node, "erase", "people", "jdoe", "--anywhere", "--dry-run")
+    output = run(node, "erase", "people", "jdoe", *CONFIRMED, fails=True)
+    assert "erased 4 records" in output
+    assert "the text remains in 2 further records" in output
+    assert "remains in 2 further records" in run(node, "erase", "people", "jdoe", fails=True)
     assert "remains" not in run(node, "erase", "people", "jdoe", "--anywhere", *CONFIRMED)
     assert consumed(node, "people") == {0: b"kept"}
     assert files_with("jdoe", folder) == []
@@ -77,7 +76,7 @@ def test_a_line_that_is_too_long_for_its_fields_is_reported_with_its_position(no
         producer.send("huge", b"kept")
         for piece in pieces_of(line, 900_000):
             producer.send("huge", piece, headers=[("split_line", b"0123456789abcdef")])
-    assert "@record=huge:0@1" in run(node, "erase", "huge", "user=ann", *CONFIRMED)
+    assert "@record=huge:0@1" in run(node, "erase", "huge", "user=ann", *CONFIRMED, fails=True)
     assert "@record" not in run(node, "erase", "huge", "user=ann absent", "--dry-run")
     assert "too long" not in run(node, "erase", "huge", "@record=huge:0@1", *CONFIRMED)
     assert consumed(node, "huge") == {0: b"kept"}

@@ -95,7 +95,7 @@ def test_trimmed_records_return_except_those_that_no_backup_saw(servers, run, tm
 def test_erased_records_do_not_return_from_an_older_backup(servers, run, tmp_path):
     write(servers, "leak")
     run(f"backup {tmp_path}")
-    run("erase leak line --yes")
+    run("erase leak line --yes", 1)
     line = f"restore --topic leak --as leak2 --from {tmp_path}"
     assert "records of erasure 1" in run(line, 67)
     write(servers, "leak", 1)

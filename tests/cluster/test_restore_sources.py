@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from millstream import Consumer, OffsetSpec, TopicPartition, search
+from millstream_server.cli.main import main
 from tests.cluster.test_backup import millstream
 from tests.fakes.varied_log import seal_topic, write_varied_log
 from tests.kafka.clients.client import Record
@@ -76,7 +77,7 @@ def backups(original, tmp_path_factory):
     assert manifest["chunks"][0]["aborted"]
     for entry in first, last:
         path.with_name(entry["parquet"]["name"]).unlink()
-    millstream(servers, "erase", topic, "edge", "--yes")
+    assert main(["erase", topic, "edge", "--yes", "-b", servers]) == 1  # The backup has them.
     millstream(servers, "backup", later.as_uri())
     assert not (later / path.relative_to(incomplete)).exists()
     return Backups(topic, original.consume(topic), incomplete, later)
@@ -153,5 +154,6 @@ def test_an_erasure_finds_the_records_of_a_deleted_topic_in_the_continuous_backu
     write_varied_log(servers, topic)
     millstream(servers, "backup")
     original.admin.delete_topics([topic])
-    millstream(servers, "erase", topic, 'aborted OR "line 7."', "--yes")
+    # The exit code depends on the separate backups of earlier tests.
+    main(["erase", topic, 'aborted OR "line 7."', "--yes", "-b", servers])
     assert f"{topic}: 4 matching records" in capfd.readouterr().err

@@ -222,7 +222,7 @@ def test_the_next_backup_deletes_the_objects_with_erased_records(native, backup,
 
     backup(folder, "-b", native.bootstrap)
     assert formats_with_secret() == {".zst", ".parquet"}
-    assert main(["erase", ",".join(topics), "hunter2", "--yes", "-b", native.bootstrap]) == 0
+    assert main(["erase", ",".join(topics), "hunter2", "--yes", "-b", native.bootstrap]) == 1
     backup(folder, "-b", native.bootstrap)
     assert not formats_with_secret()
     assert not backup("verify", folder)["problems"]

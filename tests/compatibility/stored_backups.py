@@ -4,6 +4,7 @@ folder ``backup`` beside ``data``."""
 from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer
+from millstream_server.cli.main import main
 from tests.cluster.restored import command, committed_values
 from tests.sealing import wait_until_sealed
 from tests.stored_text import files_with
@@ -23,7 +24,9 @@ def store_erasure(address: str, folder: Path) -> None:
                 producer.send(topic, line)
     wait_until_sealed(address, _SEALED)
     command(address, "backup", (folder / "backup").as_uri())
-    command(address, "erase", "erased.*", _SECRET, "--yes")
+    # The command fails, because the separate backup still has the records.
+    main(["erase", "erased.*", _SECRET, "--yes", "-b", address])
+    check_erased(address)
 
 
 def check_erased(address: str) -> None:

@@ -110,6 +110,15 @@ def _note_destination(builder: ImageBuilder, destination: pb.BackupDestination) 
     builder.backups = replace(builder.backups, destinations=known)
 
 
+def _forget(builder: ImageBuilder, url: str) -> None:
+    state = builder.backups
+    origin = deepcopy(state.origin)
+    if origin is not None and origin.is_imported and url == state.restored_url:
+        origin.url = ""
+    known = {each: destination for each, destination in state.destinations.items() if each != url}
+    builder.backups = replace(state, destinations=known, origin=origin)
+
+
 def _set_origin(builder: ImageBuilder, origin: pb.RestoreOrigin) -> None:
     if builder.backups.origin is None:
         if builder.base.topics:
@@ -199,4 +208,5 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "erasure": _begin_erasure,
     "erasure_report": _report_erasure,
     "backup_erased": _report_backup_erased,
+    "forgotten_url": _forget,
 }

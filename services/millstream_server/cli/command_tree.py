@@ -356,6 +356,7 @@ _CLUSTER: Entries = (
         "`millstream backup URL` is short for `millstream backup create URL`.",
         (
             Command("create", "cli.commands.backups.backup:create", Access.WRITE),
+            Command("forget", "cli.commands.backups.forget:forget", Access.CONFIRM),
             Command("status", "cli.commands.backups.status:status", Access.READ),
             Command("verify", "cli.commands.backups.backup:verify", Access.LOCAL),
         ),

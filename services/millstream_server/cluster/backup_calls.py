@@ -5,6 +5,7 @@ Each function returns once the node's own image shows the result, and can safely
 
 from collections.abc import Sequence
 
+from millstream_metadata.metadata_version import FORGOTTEN_BACKUPS_VERSION, check_allowed
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_server.cluster.archive_calls import execute_and_wait
@@ -21,6 +22,12 @@ async def commit_backup(plane: MetadataPlane, commit: pb.BackupCommit) -> None:
 async def note_destination(plane: MetadataPlane, destination: pb.BackupDestination) -> None:
     """Remember a separate backup, so that erasures can name it."""
     await _change(plane, pb.ChangeBackups(destination=destination))
+
+
+async def forget_backup(plane: MetadataPlane, url: str) -> None:
+    """Forget a deleted backup, so that erasures no longer name it."""
+    check_allowed("forgotten backups", FORGOTTEN_BACKUPS_VERSION, plane.image.metadata_version)
+    await _change(plane, pb.ChangeBackups(forgotten_url=url))
 
 
 async def report_restores(plane: MetadataPlane, reports: Sequence[pb.RestoreReport]) -> None:

@@ -49,6 +49,7 @@ class FindingCode(StrEnum):
     DISK_FILLING = "DISK_FILLING"
     DISK_LIMIT_EXCEEDED = "DISK_LIMIT_EXCEEDED"
     LIMIT_DELETED_RECORDS = "LIMIT_DELETED_RECORDS"
+    DAMAGED_FOLDERS = "DAMAGED_FOLDERS"
     SEALING_STUCK = "SEALING_STUCK"
     SEALING_BEHIND = "SEALING_BEHIND"
     LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
@@ -210,6 +211,8 @@ class DiskFacts(NamedTuple):
     #: True if the broker has a replica whose records are not being uploaded to the archive.
     awaits_uploads: bool = False
     sealing_lag: SealingLagFacts | None = None
+    damaged_folders: Sequence[str] = ()
+    damaged_bytes: int = 0
 
 
 class ClusterFacts(NamedTuple):
@@ -270,6 +273,7 @@ def find_problems(
             if disk.is_filling and not disk.rejected_topics
         ),
         *(_above_limit(disk) for disk in facts.disks if disk.limit_obstacle),
+        *(_keeps_damaged(disk) for disk in facts.disks if disk.damaged_folders),
         *(_not_sealing(disk) for disk in facts.disks if disk.sealing_obstacle),
         *(
             _sealing_behind(disk.node_id, disk.sealing_lag, may_name)
@@ -428,6 +432,17 @@ def _above_limit(disk: DiskFacts) -> Finding:
     limit = format_size(disk.limit_bytes)
     text = f"broker {disk.node_id} cannot keep its disk limit of {limit}: {disk.limit_obstacle}"
     return Finding(FindingCode.DISK_LIMIT_EXCEEDED, Severity.WARNING, text, (disk.node_id,))
+
+
+def _keeps_damaged(disk: DiskFacts) -> Finding:
+    count = len(disk.damaged_folders)
+    text = (
+        f"broker {disk.node_id} keeps {format_size(disk.damaged_bytes)} in "
+        f"{counted(count, '*.damaged folder')}{examples(disk.damaged_folders, count)}, which "
+        "retention and erasures do not reach: save any missing records with `millstream log dump "
+        f"--records`, and delete the {'folder' if count == 1 else 'folders'}"
+    )
+    return Finding(FindingCode.DAMAGED_FOLDERS, Severity.WARNING, text, (disk.node_id,))
 
 
 def _note_deletions(disks: Iterable[DiskFacts]) -> list[Finding]:

@@ -55,8 +55,8 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
         ),
     )
     status.is_inherited = _is_inherited(erasure, image)
-    if backups.origin is not None and not status.is_inherited:
-        status.restored_backup = f"{backups.origin.url.rstrip('/')}/{backups.origin.root}"
+    if not status.is_inherited:
+        status.restored_backup = backups.restored_url
     unfinished = {node_id for part in parts for node_id in unreported_brokers(part, image.nodes)}
     awaits_alerts = erasure.has_alert_copies and len(parts) == 1
     querying = {

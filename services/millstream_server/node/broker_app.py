@@ -512,7 +512,9 @@ class BrokerApp:
                 "broker-compacts": self._compaction.run,
                 **self.sealing.loops(),
                 "broker-reports": self._reports.run,
-                "broker-compares-former-logs": partial(self._former.run, self._reconciler.release),
+                "broker-compares-former-logs": partial(
+                    self._former.run, self._reconciler.release, self._reconciler.queue
+                ),
                 "broker-keeps-in-sync-sets": self._keeper.run,
                 "broker-hands-over": self._handovers.run,
                 "broker-removes-trims": partial(

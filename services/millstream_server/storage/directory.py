@@ -47,7 +47,11 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     read_marker,
     remove_marker,
 )
-from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX, unused_path
+from millstream_server.storage.log.damaged_folder import (
+    DAMAGED_SUFFIX,
+    measure_damaged_folders,
+    unused_path,
+)
 from millstream_server.storage.log.filled_spans import FilledSpans
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_files import DirectoryParts, LogState
@@ -124,6 +128,8 @@ class LogDirectory:
         # The logs that ``open`` truncated or found corrupt. Their replicas must not claim to be in
         # sync (invariant 7).
         self.cut_logs: list[LogKey] = []
+        # The size of each ``*.damaged`` folder by path, as of the last ``measure_damaged``.
+        self.damaged_sizes: Mapping[str, int] = {}
         self._files = files
         self._clock = clock
         self._random = random
@@ -330,6 +336,15 @@ class LogDirectory:
     def all_logs(self) -> list[Log]:
         """Return a copy of the list of logs. Any thread may call this."""
         return list(self.logs.values())  # This copy is atomic in CPython.
+
+    def measure_damaged(self) -> None:
+        """Update ``damaged_sizes``, which stays as it is if the disk fails. Blocks."""
+        with suppress(OSError):
+            self.damaged_sizes = measure_damaged_folders(self._files, self.path)
+
+    def used_bytes(self) -> int:
+        """Return the size that counts towards the disk limit. Any thread may call this."""
+        return sum(log.size_bytes for log in self.all_logs()) + sum(self.damaged_sizes.values())
 
     def damaged_logs(self) -> list[LogKey]:
         """Return the logs that are offline because they are corrupt."""

@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.storage.directory import LogDirectory
-from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.segments import DELETED_SUFFIX
 from millstream_server.storage.model.log_key import LogKey
@@ -23,15 +22,13 @@ _WITH_RECORDS = (LOG_SUFFIX, OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX
 
 
 def set_aside_folders(
-    directory: LogDirectory,
-    topic_ids: Collection[bytes],
-    suffixes: tuple[str, ...] = (DAMAGED_SUFFIX, DELETED_SUFFIX),
+    directory: LogDirectory, topic_ids: Collection[bytes], suffix: str
 ) -> list[str]:
-    """Return the folders of the corrupt and the deleted logs of some topics."""
+    """Return the folders of either the corrupt or the deleted logs of some topics."""
     return [
         f"{directory.path}/{name}"
         for name in sorted(directory.files.list_directory(directory.path))
-        if name.endswith(suffixes)
+        if name.endswith(suffix)
         and (key := LogKey.of_folder(name.partition(".")[0]))
         and key.topic_id in topic_ids
     ]

@@ -682,8 +682,8 @@ class _Schedule:
             for send in (*self.history.sends, *self._keyed.history.sends)
             if send.offset is not None and self._is_visible(send)
         ]
-        ledger, scans = self._transactions.ledger, self._injector.erasures.scans
-        verdict = BackupVerdict(self._plan, sends, self._keyed, ledger, excuses, scans.values())
+        ledger = self._transactions.ledger
+        verdict = BackupVerdict(self._plan, sends, self._keyed, ledger, excuses)
         self._report.violations += verdict.violations(self._points.committed.values())
 
     def _check_start_offsets(self, excuses: Excuses) -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import ChangeBackups
 from tests.fakes.archive_metadata import ArchiveMetadata
 from tests.fakes.metadata_requests import NEW_TOPIC_ID
 
@@ -89,3 +90,15 @@ def test_an_erasure_needs_a_later_pass_that_finds_nothing_and_a_clean_backup():
     assert metadata.finish_pass(2, 3).are_replicas_clean
     assert metadata.image.backups.pending_erasures()
     assert not metadata.change(backup_erased=1).pending_erasures()
+
+
+def test_a_forgotten_backup_leaves_the_image():
+    golden = b"\x42\x09file:///b"
+    assert ChangeBackups(forgotten_url="file:///b").SerializeToString() == golden
+    metadata = Metadata()
+    metadata.change(origin={"url": "file:///b", "root": "c/1", "is_imported": True})
+    metadata.change(destination={"url": "file:///b"})
+    state = metadata.change(forgotten_url="file:///b")
+    assert (state.destinations, state.restored_url) == ({}, "file:///b/c/1")
+    state = metadata.change(forgotten_url="file:///b/c/1")
+    assert (state.restored_url, state.origin.root) == ("", "c/1")

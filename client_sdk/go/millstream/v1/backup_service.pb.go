@@ -564,7 +564,10 @@ type FinishBackupRequest struct {
 	// Time of its cut, milliseconds since 1970 UTC.
 	CutMs int64 `protobuf:"varint,2,opt,name=cut_ms,json=cutMs,proto3" json:"cut_ms,omitempty"`
 	// Number of the last erasure whose records it no longer has.
-	Erasure       uint64 `protobuf:"varint,3,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	Erasure uint64 `protobuf:"varint,3,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// True if the backup has been deleted instead. The cluster then forgets it, so that erasures no longer report it. `url` may also be
+	// `ErasureStatus.restored_backup`.
+	IsDeleted     bool `protobuf:"varint,4,opt,name=is_deleted,json=isDeleted,proto3" json:"is_deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +621,13 @@ func (x *FinishBackupRequest) GetErasure() uint64 {
 		return x.Erasure
 	}
 	return 0
+}
+
+func (x *FinishBackupRequest) GetIsDeleted() bool {
+	if x != nil {
+		return x.IsDeleted
+	}
+	return false
 }
 
 // The cluster has recorded the backup.
@@ -992,11 +1002,13 @@ const file_millstream_v1_backup_service_proto_rawDesc = "" +
 	"\x0fRenewCutRequest\x12\x15\n" +
 	"\x06cut_id\x18\x01 \x01(\fR\x05cutId\x12\x18\n" +
 	"\arelease\x18\x02 \x01(\bR\arelease\"\x12\n" +
-	"\x10RenewCutResponse\"X\n" +
+	"\x10RenewCutResponse\"w\n" +
 	"\x13FinishBackupRequest\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x15\n" +
 	"\x06cut_ms\x18\x02 \x01(\x03R\x05cutMs\x12\x18\n" +
-	"\aerasure\x18\x03 \x01(\x04R\aerasure\"\x16\n" +
+	"\aerasure\x18\x03 \x01(\x04R\aerasure\x12\x1d\n" +
+	"\n" +
+	"is_deleted\x18\x04 \x01(\bR\tisDeleted\"\x16\n" +
 	"\x14FinishBackupResponse\"]\n" +
 	"\vCapturedLog\x12\x15\n" +
 	"\x06cut_id\x18\x01 \x01(\fR\x05cutId\x12\x19\n" +

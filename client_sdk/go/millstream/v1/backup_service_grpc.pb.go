@@ -48,7 +48,7 @@ type BackupServiceClient interface {
 	ExportSchemas(ctx context.Context, in *ExportSchemasRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportSchemasResponse], error)
 	// Renews or releases a cut.
 	RenewCut(ctx context.Context, in *RenewCutRequest, opts ...grpc.CallOption) (*RenewCutResponse, error)
-	// Records that a separate backup is complete.
+	// Records that a separate backup is complete, or that it has been deleted.
 	FinishBackup(ctx context.Context, in *FinishBackupRequest, opts ...grpc.CallOption) (*FinishBackupResponse, error)
 	// Returns the state of a log at the cut.
 	DescribeCapturedLog(ctx context.Context, in *DescribeCapturedLogRequest, opts ...grpc.CallOption) (*DescribeCapturedLogResponse, error)
@@ -162,7 +162,7 @@ type BackupServiceServer interface {
 	ExportSchemas(*ExportSchemasRequest, grpc.ServerStreamingServer[ExportSchemasResponse]) error
 	// Renews or releases a cut.
 	RenewCut(context.Context, *RenewCutRequest) (*RenewCutResponse, error)
-	// Records that a separate backup is complete.
+	// Records that a separate backup is complete, or that it has been deleted.
 	FinishBackup(context.Context, *FinishBackupRequest) (*FinishBackupResponse, error)
 	// Returns the state of a log at the cut.
 	DescribeCapturedLog(context.Context, *DescribeCapturedLogRequest) (*DescribeCapturedLogResponse, error)

@@ -34,10 +34,10 @@ type PlanErasureRequest struct {
 	SinceMs *int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3,oneof" json:"since_ms,omitempty"`
 	// Only records before this time, milliseconds since 1970 UTC.
 	UntilMs *int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
-	// Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too.
+	// Text also matches in the names of fields and headers. Set `EraseRequest.anywhere` too.
 	Anywhere bool `protobuf:"varint,5,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
-	// Also select every dead-letter topic that may have records of the selected topics. The call fails if the caller may not read
-	// and delete one of them, or if some queues cannot be listed.
+	// Fail if the caller may not read and delete every dead-letter topic of the selected topics, or if some queues cannot be listed.
+	// Otherwise, the plan covers the other dead-letter topics, and reports these.
 	IncludeDeadLetters bool `protobuf:"varint,6,opt,name=include_dead_letters,json=includeDeadLetters,proto3" json:"include_dead_letters,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -188,26 +188,27 @@ type ErasurePlan struct {
 	RecordCounts map[string]uint64 `protobuf:"bytes,2,rep,name=record_counts,json=recordCounts,proto3" json:"record_counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// A few of the records, as shortened text.
 	Samples []*SearchHit `protobuf:"bytes,3,rep,name=samples,proto3" json:"samples,omitempty"`
-	// The folders that repairs have set aside. They cannot be searched, and are deleted as a whole.
+	// The archive's objects that nothing refers to any more. The erasure deletes them before the archive's next sweep would.
 	SetAsideFolders []*SetAsideFolder `protobuf:"bytes,4,rep,name=set_aside_folders,json=setAsideFolders,proto3" json:"set_aside_folders,omitempty"`
 	// Number of records in the alert topics whose group values match the query. They are erased too.
 	AlertCount uint64 `protobuf:"varint,5,opt,name=alert_count,json=alertCount,proto3" json:"alert_count,omitempty"`
 	// Sentences to read before confirming.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records.
+	// The deleted topics that the request names. The erasure removes at once any of their files that still await removal.
 	UnscannedTopics []string `protobuf:"bytes,7,rep,name=unscanned_topics,json=unscannedTopics,proto3" json:"unscanned_topics,omitempty"`
 	// Number of further records that `anywhere` would match.
 	FurtherRecordCount *uint64 `protobuf:"varint,8,opt,name=further_record_count,json=furtherRecordCount,proto3,oneof" json:"further_record_count,omitempty"`
-	// The dead-letter topics that may have records of the selected topics, but are not selected. `(hidden)` stands for those that the
-	// caller may not describe.
+	// The dead-letter topics that the caller may not read and delete. `(hidden)` stands for those that the caller may not describe.
 	OmittedDeadLetterTopics []string `protobuf:"bytes,9,rep,name=omitted_dead_letter_topics,json=omittedDeadLetterTopics,proto3" json:"omitted_dead_letter_topics,omitempty"`
-	// True if `include_dead_letters` was applied.
+	// Always true. It can be false only in a plan of version 0.7.0, whose erasure also deletes records that it has not scanned.
 	IncludesDeadLetters bool `protobuf:"varint,10,opt,name=includes_dead_letters,json=includesDeadLetters,proto3" json:"includes_dead_letters,omitempty"`
 	// True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
 	// `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
 	MissesSchemaVersions bool `protobuf:"varint,11,opt,name=misses_schema_versions,json=missesSchemaVersions,proto3" json:"misses_schema_versions,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The `warnings` about places that may have matches, and that the erasure leaves unchanged.
+	RemainingPlaces []string `protobuf:"bytes,12,rep,name=remaining_places,json=remainingPlaces,proto3" json:"remaining_places,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ErasurePlan) Reset() {
@@ -317,12 +318,19 @@ func (x *ErasurePlan) GetMissesSchemaVersions() bool {
 	return false
 }
 
-// A folder with the files of a corrupt log.
+func (x *ErasurePlan) GetRemainingPlaces() []string {
+	if x != nil {
+		return x.RemainingPlaces
+	}
+	return nil
+}
+
+// An unused object of the archive.
 type SetAsideFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node id of the broker.
 	NodeId uint32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// The folder.
+	// Its URL.
 	Path          string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -908,7 +916,7 @@ type ErasedRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records, by partition and leader epoch.
 	Runs []*ErasedRuns `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
-	// Deleted records that the scan could not see. Any copy of them is erased, whether or not it matches.
+	// Only in the erasures of releases up to 0.7.0: deleted records that the scan could not see. Any copy of them is erased.
 	Unscanned     []*UnscannedRange `protobuf:"bytes,2,rep,name=unscanned,proto3" json:"unscanned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1130,7 +1138,7 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x13PlanErasureResponse\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12.\n" +
-	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\x98\x05\n" +
+	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xc3\x05\n" +
 	"\vErasurePlan\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12Q\n" +
 	"\rrecord_counts\x18\x02 \x03(\v2,.millstream.v1.ErasurePlan.RecordCountsEntryR\frecordCounts\x122\n" +
@@ -1144,7 +1152,8 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x1aomitted_dead_letter_topics\x18\t \x03(\tR\x17omittedDeadLetterTopics\x122\n" +
 	"\x15includes_dead_letters\x18\n" +
 	" \x01(\bR\x13includesDeadLetters\x124\n" +
-	"\x16misses_schema_versions\x18\v \x01(\bR\x14missesSchemaVersions\x1a?\n" +
+	"\x16misses_schema_versions\x18\v \x01(\bR\x14missesSchemaVersions\x12)\n" +
+	"\x10remaining_places\x18\f \x03(\tR\x0fremainingPlaces\x1a?\n" +
 	"\x11RecordCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x17\n" +

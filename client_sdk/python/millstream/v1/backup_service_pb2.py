@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/backup_service.proto\x12\rmillstream.v1\"o\n\x12\x42\x65ginBackupRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x11\n\tlost_keys\x18\x03 \x03(\t\x12\x13\n\x0bis_separate\x18\x04 \x01(\x08\x12\r\n\x05\x66orce\x18\x05 \x01(\x08\"\xb2\x01\n\x13\x42\x65ginBackupResponse\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0c\n\x04root\x18\x02 \x01(\t\x12\x15\n\ris_continuous\x18\x03 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x63ut_ms\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x04\x12\x1d\n\x15stale_partition_count\x18\x07 \x01(\r\x12\x10\n\x08sequence\x18\x08 \x01(\x04\":\n\x0eTakeCutRequest\x12\x10\n\x08is_final\x18\x01 \x01(\x08\x12\x16\n\romits_schemas\x18\xe8\x07 \x01(\x08\"\x1e\n\x0fTakeCutResponse\x12\x0b\n\x03\x63ut\x18\x01 \x01(\x0c\"\x16\n\x14\x45xportSchemasRequest\"%\n\x15\x45xportSchemasResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"2\n\x0fRenewCutRequest\x12\x0e\n\x06\x63ut_id\x18\x01 \x01(\x0c\x12\x0f\n\x07release\x18\x02 \x01(\x08\"\x12\n\x10RenewCutResponse\"C\n\x13\x46inishBackupRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x65rasure\x18\x03 \x01(\x04\"\x16\n\x14\x46inishBackupResponse\"B\n\x0b\x43\x61pturedLog\x12\x0e\n\x06\x63ut_id\x18\x01 \x01(\x0c\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\"E\n\x1a\x44\x65scribeCapturedLogRequest\x12\'\n\x03log\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.CapturedLog\",\n\x1b\x44\x65scribeCapturedLogResponse\x12\r\n\x05state\x18\x01 \x01(\x0c\"\xcb\x01\n\x16ReadCapturedLogRequest\x12\'\n\x03log\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.CapturedLog\x12\x14\n\x0cstart_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\x12)\n\x04part\x18\x04 \x01(\x0e\x32\x1b.millstream.v1.CapturedPart\x12\x11\n\tmax_bytes\x18\x05 \x01(\r\x12\x0e\n\x06suffix\x18\x06 \x01(\t\x12\x10\n\x08position\x18\x07 \x01(\x04\"\'\n\x17ReadCapturedLogResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c*\xc3\x01\n\x0c\x43\x61pturedPart\x12\x1d\n\x19\x43\x41PTURED_PART_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43\x41PTURED_PART_BATCHES\x10\x01\x12\x19\n\x15\x43\x41PTURED_PART_ABORTED\x10\x02\x12\x1f\n\x1b\x43\x41PTURED_PART_SEALED_RANGES\x10\x03\x12\x1e\n\x1a\x43\x41PTURED_PART_SEALED_ENTRY\x10\x04\x12\x1d\n\x19\x43\x41PTURED_PART_SEALED_FILE\x10\x05\x32\x92\x05\n\rBackupService\x12T\n\x0b\x42\x65ginBackup\x12!.millstream.v1.BeginBackupRequest\x1a\".millstream.v1.BeginBackupResponse\x12H\n\x07TakeCut\x12\x1d.millstream.v1.TakeCutRequest\x1a\x1e.millstream.v1.TakeCutResponse\x12\x61\n\rExportSchemas\x12#.millstream.v1.ExportSchemasRequest\x1a$.millstream.v1.ExportSchemasResponse\"\x03\x90\x02\x01\x30\x01\x12K\n\x08RenewCut\x12\x1e.millstream.v1.RenewCutRequest\x1a\x1f.millstream.v1.RenewCutResponse\x12W\n\x0c\x46inishBackup\x12\".millstream.v1.FinishBackupRequest\x1a#.millstream.v1.FinishBackupResponse\x12q\n\x13\x44\x65scribeCapturedLog\x12).millstream.v1.DescribeCapturedLogRequest\x1a*.millstream.v1.DescribeCapturedLogResponse\"\x03\x90\x02\x01\x12\x65\n\x0fReadCapturedLog\x12%.millstream.v1.ReadCapturedLogRequest\x1a&.millstream.v1.ReadCapturedLogResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/backup_service.proto\x12\rmillstream.v1\"o\n\x12\x42\x65ginBackupRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x11\n\tlost_keys\x18\x03 \x03(\t\x12\x13\n\x0bis_separate\x18\x04 \x01(\x08\x12\r\n\x05\x66orce\x18\x05 \x01(\x08\"\xb2\x01\n\x13\x42\x65ginBackupResponse\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0c\n\x04root\x18\x02 \x01(\t\x12\x15\n\ris_continuous\x18\x03 \x01(\x08\x12\x14\n\x0cretention_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x63ut_ms\x18\x05 \x01(\x03\x12\x12\n\nsize_bytes\x18\x06 \x01(\x04\x12\x1d\n\x15stale_partition_count\x18\x07 \x01(\r\x12\x10\n\x08sequence\x18\x08 \x01(\x04\":\n\x0eTakeCutRequest\x12\x10\n\x08is_final\x18\x01 \x01(\x08\x12\x16\n\romits_schemas\x18\xe8\x07 \x01(\x08\"\x1e\n\x0fTakeCutResponse\x12\x0b\n\x03\x63ut\x18\x01 \x01(\x0c\"\x16\n\x14\x45xportSchemasRequest\"%\n\x15\x45xportSchemasResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"2\n\x0fRenewCutRequest\x12\x0e\n\x06\x63ut_id\x18\x01 \x01(\x0c\x12\x0f\n\x07release\x18\x02 \x01(\x08\"\x12\n\x10RenewCutResponse\"W\n\x13\x46inishBackupRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x65rasure\x18\x03 \x01(\x04\x12\x12\n\nis_deleted\x18\x04 \x01(\x08\"\x16\n\x14\x46inishBackupResponse\"B\n\x0b\x43\x61pturedLog\x12\x0e\n\x06\x63ut_id\x18\x01 \x01(\x0c\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\"E\n\x1a\x44\x65scribeCapturedLogRequest\x12\'\n\x03log\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.CapturedLog\",\n\x1b\x44\x65scribeCapturedLogResponse\x12\r\n\x05state\x18\x01 \x01(\x0c\"\xcb\x01\n\x16ReadCapturedLogRequest\x12\'\n\x03log\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.CapturedLog\x12\x14\n\x0cstart_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\x12)\n\x04part\x18\x04 \x01(\x0e\x32\x1b.millstream.v1.CapturedPart\x12\x11\n\tmax_bytes\x18\x05 \x01(\r\x12\x0e\n\x06suffix\x18\x06 \x01(\t\x12\x10\n\x08position\x18\x07 \x01(\x04\"\'\n\x17ReadCapturedLogResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c*\xc3\x01\n\x0c\x43\x61pturedPart\x12\x1d\n\x19\x43\x41PTURED_PART_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43\x41PTURED_PART_BATCHES\x10\x01\x12\x19\n\x15\x43\x41PTURED_PART_ABORTED\x10\x02\x12\x1f\n\x1b\x43\x41PTURED_PART_SEALED_RANGES\x10\x03\x12\x1e\n\x1a\x43\x41PTURED_PART_SEALED_ENTRY\x10\x04\x12\x1d\n\x19\x43\x41PTURED_PART_SEALED_FILE\x10\x05\x32\x92\x05\n\rBackupService\x12T\n\x0b\x42\x65ginBackup\x12!.millstream.v1.BeginBackupRequest\x1a\".millstream.v1.BeginBackupResponse\x12H\n\x07TakeCut\x12\x1d.millstream.v1.TakeCutRequest\x1a\x1e.millstream.v1.TakeCutResponse\x12\x61\n\rExportSchemas\x12#.millstream.v1.ExportSchemasRequest\x1a$.millstream.v1.ExportSchemasResponse\"\x03\x90\x02\x01\x30\x01\x12K\n\x08RenewCut\x12\x1e.millstream.v1.RenewCutRequest\x1a\x1f.millstream.v1.RenewCutResponse\x12W\n\x0c\x46inishBackup\x12\".millstream.v1.FinishBackupRequest\x1a#.millstream.v1.FinishBackupResponse\x12q\n\x13\x44\x65scribeCapturedLog\x12).millstream.v1.DescribeCapturedLogRequest\x1a*.millstream.v1.DescribeCapturedLogResponse\"\x03\x90\x02\x01\x12\x65\n\x0fReadCapturedLog\x12%.millstream.v1.ReadCapturedLogRequest\x1a&.millstream.v1.ReadCapturedLogResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,8 +38,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BACKUPSERVICE'].methods_by_name['DescribeCapturedLog']._serialized_options = b'\220\002\001'
   _globals['_BACKUPSERVICE'].methods_by_name['ReadCapturedLog']._loaded_options = None
   _globals['_BACKUPSERVICE'].methods_by_name['ReadCapturedLog']._serialized_options = b'\220\002\001'
-  _globals['_CAPTUREDPART']._serialized_start=1100
-  _globals['_CAPTUREDPART']._serialized_end=1295
+  _globals['_CAPTUREDPART']._serialized_start=1120
+  _globals['_CAPTUREDPART']._serialized_end=1315
   _globals['_BEGINBACKUPREQUEST']._serialized_start=53
   _globals['_BEGINBACKUPREQUEST']._serialized_end=164
   _globals['_BEGINBACKUPRESPONSE']._serialized_start=167
@@ -57,19 +57,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RENEWCUTRESPONSE']._serialized_start=554
   _globals['_RENEWCUTRESPONSE']._serialized_end=572
   _globals['_FINISHBACKUPREQUEST']._serialized_start=574
-  _globals['_FINISHBACKUPREQUEST']._serialized_end=641
-  _globals['_FINISHBACKUPRESPONSE']._serialized_start=643
-  _globals['_FINISHBACKUPRESPONSE']._serialized_end=665
-  _globals['_CAPTUREDLOG']._serialized_start=667
-  _globals['_CAPTUREDLOG']._serialized_end=733
-  _globals['_DESCRIBECAPTUREDLOGREQUEST']._serialized_start=735
-  _globals['_DESCRIBECAPTUREDLOGREQUEST']._serialized_end=804
-  _globals['_DESCRIBECAPTUREDLOGRESPONSE']._serialized_start=806
-  _globals['_DESCRIBECAPTUREDLOGRESPONSE']._serialized_end=850
-  _globals['_READCAPTUREDLOGREQUEST']._serialized_start=853
-  _globals['_READCAPTUREDLOGREQUEST']._serialized_end=1056
-  _globals['_READCAPTUREDLOGRESPONSE']._serialized_start=1058
-  _globals['_READCAPTUREDLOGRESPONSE']._serialized_end=1097
-  _globals['_BACKUPSERVICE']._serialized_start=1298
-  _globals['_BACKUPSERVICE']._serialized_end=1956
+  _globals['_FINISHBACKUPREQUEST']._serialized_end=661
+  _globals['_FINISHBACKUPRESPONSE']._serialized_start=663
+  _globals['_FINISHBACKUPRESPONSE']._serialized_end=685
+  _globals['_CAPTUREDLOG']._serialized_start=687
+  _globals['_CAPTUREDLOG']._serialized_end=753
+  _globals['_DESCRIBECAPTUREDLOGREQUEST']._serialized_start=755
+  _globals['_DESCRIBECAPTUREDLOGREQUEST']._serialized_end=824
+  _globals['_DESCRIBECAPTUREDLOGRESPONSE']._serialized_start=826
+  _globals['_DESCRIBECAPTUREDLOGRESPONSE']._serialized_end=870
+  _globals['_READCAPTUREDLOGREQUEST']._serialized_start=873
+  _globals['_READCAPTUREDLOGREQUEST']._serialized_end=1076
+  _globals['_READCAPTUREDLOGRESPONSE']._serialized_start=1078
+  _globals['_READCAPTUREDLOGRESPONSE']._serialized_end=1117
+  _globals['_BACKUPSERVICE']._serialized_start=1318
+  _globals['_BACKUPSERVICE']._serialized_end=1976
 # @@protoc_insertion_point(module_scope)

@@ -286,22 +286,28 @@ class FinishBackupRequest(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     CUT_MS_FIELD_NUMBER: _builtins.int
     ERASURE_FIELD_NUMBER: _builtins.int
+    IS_DELETED_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """Its URL."""
     cut_ms: _builtins.int
     """Time of its cut, milliseconds since 1970 UTC."""
     erasure: _builtins.int
     """Number of the last erasure whose records it no longer has."""
+    is_deleted: _builtins.bool
+    """True if the backup has been deleted instead. The cluster then forgets it, so that erasures no longer report it. `url` may also be
+    `ErasureStatus.restored_backup`.
+    """
     def __init__(
         self,
         *,
         url: _builtins.str = ...,
         cut_ms: _builtins.int = ...,
         erasure: _builtins.int = ...,
+        is_deleted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_ms", b"cut_ms", "erasure", b"erasure", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_ms", b"cut_ms", "erasure", b"erasure", "is_deleted", b"is_deleted", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -113,7 +113,7 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FinishBackup(self, request, context):
-        """Records that a separate backup is complete.
+        """Records that a separate backup is complete, or that it has been deleted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

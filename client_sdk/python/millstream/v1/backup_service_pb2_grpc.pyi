@@ -47,7 +47,7 @@ class BackupServiceStub:
     RenewCut: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.RenewCutRequest, _backup_service_pb2.RenewCutResponse]
     """Renews or releases a cut."""
     FinishBackup: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.FinishBackupRequest, _backup_service_pb2.FinishBackupResponse]
-    """Records that a separate backup is complete."""
+    """Records that a separate backup is complete, or that it has been deleted."""
     DescribeCapturedLog: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.DescribeCapturedLogRequest, _backup_service_pb2.DescribeCapturedLogResponse]
     """Returns the state of a log at the cut."""
     ReadCapturedLog: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.ReadCapturedLogRequest, _backup_service_pb2.ReadCapturedLogResponse]
@@ -74,7 +74,7 @@ class BackupServiceAsyncStub(BackupServiceStub):
     RenewCut: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.RenewCutRequest, _backup_service_pb2.RenewCutResponse]  # type: ignore[assignment]
     """Renews or releases a cut."""
     FinishBackup: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.FinishBackupRequest, _backup_service_pb2.FinishBackupResponse]  # type: ignore[assignment]
-    """Records that a separate backup is complete."""
+    """Records that a separate backup is complete, or that it has been deleted."""
     DescribeCapturedLog: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.DescribeCapturedLogRequest, _backup_service_pb2.DescribeCapturedLogResponse]  # type: ignore[assignment]
     """Returns the state of a log at the cut."""
     ReadCapturedLog: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.ReadCapturedLogRequest, _backup_service_pb2.ReadCapturedLogResponse]  # type: ignore[assignment]
@@ -128,7 +128,7 @@ class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _backup_service_pb2.FinishBackupRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_backup_service_pb2.FinishBackupResponse, _abc.Awaitable[_backup_service_pb2.FinishBackupResponse]]:
-        """Records that a separate backup is complete."""
+        """Records that a separate backup is complete, or that it has been deleted."""
 
     @_abc_1.abstractmethod
     def DescribeCapturedLog(

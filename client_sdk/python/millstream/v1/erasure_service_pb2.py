@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#millstream/v1/erasure_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xab\x01\n\x12PlanErasureRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\r\n\x05query\x18\x02 \x01(\t\x12\x15\n\x08since_ms\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x04 \x01(\x03H\x01\x88\x01\x01\x12\x10\n\x08\x61nywhere\x18\x05 \x01(\x08\x12\x1c\n\x14include_dead_letters\x18\x06 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"r\n\x13PlanErasureResponse\x12\x18\n\x10partitions_total\x18\x01 \x01(\r\x12\x17\n\x0fpartitions_done\x18\x02 \x01(\r\x12(\n\x04plan\x18\x03 \x01(\x0b\x32\x1a.millstream.v1.ErasurePlan\"\xdd\x03\n\x0b\x45rasurePlan\x12\x0f\n\x07plan_id\x18\x01 \x01(\x0c\x12\x43\n\rrecord_counts\x18\x02 \x03(\x0b\x32,.millstream.v1.ErasurePlan.RecordCountsEntry\x12)\n\x07samples\x18\x03 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x38\n\x11set_aside_folders\x18\x04 \x03(\x0b\x32\x1d.millstream.v1.SetAsideFolder\x12\x13\n\x0b\x61lert_count\x18\x05 \x01(\x04\x12\x10\n\x08warnings\x18\x06 \x03(\t\x12\x18\n\x10unscanned_topics\x18\x07 \x03(\t\x12!\n\x14\x66urther_record_count\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\"\n\x1aomitted_dead_letter_topics\x18\t \x03(\t\x12\x1d\n\x15includes_dead_letters\x18\n \x01(\x08\x12\x1e\n\x16misses_schema_versions\x18\x0b \x01(\x08\x1a\x33\n\x11RecordCountsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x42\x17\n\x15_further_record_count\"/\n\x0eSetAsideFolder\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x0c\n\x04path\x18\x02 \x01(\t\"a\n\x0c\x45raseRequest\x12\x0f\n\x07plan_id\x18\x01 \x01(\x0c\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\x10\n\x08\x61nywhere\x18\x03 \x01(\x08\x12\x1e\n\x16ignore_schema_versions\x18\x04 \x01(\x08\"\x1f\n\rEraseResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\"\x15\n\x13ListErasuresRequest\"[\n\x14ListErasuresResponse\x12.\n\x08\x65rasures\x18\x01 \x03(\x0b\x32\x1c.millstream.v1.ErasureStatus\x12\x13\n\x0bhas_archive\x18\x02 \x01(\x08\"\xd7\x02\n\rErasureStatus\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x12\n\ncreated_ms\x18\x02 \x01(\x03\x12\x0e\n\x06topics\x18\x03 \x03(\t\x12\x14\n\x0crecord_count\x18\x04 \x01(\x04\x12\x13\n\x0bis_complete\x18\x05 \x01(\x08\x12;\n\x12unfinished_brokers\x18\x06 \x03(\x0b\x32\x1f.millstream.v1.UnfinishedBroker\x12\x18\n\x10waits_for_backup\x18\x07 \x01(\x08\x12\x18\n\x10separate_backups\x18\x08 \x03(\t\x12\x16\n\x0e\x62\x61\x63kup_problem\x18\t \x01(\t\x12\x17\n\x0frestored_backup\x18\n \x01(\t\x12\x15\n\rmissed_alerts\x18\x0b \x01(\x08\x12\x14\n\x0cis_inherited\x18\x0c \x01(\x08\x12\x18\n\x10old_versions_url\x18\r \x01(\t\"F\n\x10UnfinishedBroker\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x10\n\x08replicas\x18\x02 \x03(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\"+\n\x13ReadErasuresRequest\x12\x14\n\x0c\x61\x66ter_number\x18\x01 \x01(\x04\"U\n\x14ReadErasuresResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12-\n\x07records\x18\x02 \x01(\x0b\x32\x1c.millstream.v1.ErasedRecords\"j\n\rErasedRecords\x12\'\n\x04runs\x18\x01 \x03(\x0b\x32\x19.millstream.v1.ErasedRuns\x12\x30\n\tunscanned\x18\x02 \x03(\x0b\x32\x1d.millstream.v1.UnscannedRange\"s\n\x0eUnscannedRange\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x14\n\x0cstart_offset\x18\x03 \x01(\x04\x12\x12\n\nend_offset\x18\x04 \x01(\x04\x12\x12\n\nlast_epoch\x18\x05 \x01(\r\"X\n\nErasedRuns\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\r\x12\x0f\n\x07lengths\x18\x04 \x03(\x04\x32\xf4\x02\n\x0e\x45rasureService\x12[\n\x0bPlanErasure\x12!.millstream.v1.PlanErasureRequest\x1a\".millstream.v1.PlanErasureResponse\"\x03\x90\x02\x01\x30\x01\x12G\n\x05\x45rase\x12\x1b.millstream.v1.EraseRequest\x1a\x1c.millstream.v1.EraseResponse\"\x03\x90\x02\x02\x12\\\n\x0cListErasures\x12\".millstream.v1.ListErasuresRequest\x1a#.millstream.v1.ListErasuresResponse\"\x03\x90\x02\x01\x12^\n\x0cReadErasures\x12\".millstream.v1.ReadErasuresRequest\x1a#.millstream.v1.ReadErasuresResponse\"\x03\x90\x02\x01\x30\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#millstream/v1/erasure_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xab\x01\n\x12PlanErasureRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\r\n\x05query\x18\x02 \x01(\t\x12\x15\n\x08since_ms\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x04 \x01(\x03H\x01\x88\x01\x01\x12\x10\n\x08\x61nywhere\x18\x05 \x01(\x08\x12\x1c\n\x14include_dead_letters\x18\x06 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"r\n\x13PlanErasureResponse\x12\x18\n\x10partitions_total\x18\x01 \x01(\r\x12\x17\n\x0fpartitions_done\x18\x02 \x01(\r\x12(\n\x04plan\x18\x03 \x01(\x0b\x32\x1a.millstream.v1.ErasurePlan\"\xf7\x03\n\x0b\x45rasurePlan\x12\x0f\n\x07plan_id\x18\x01 \x01(\x0c\x12\x43\n\rrecord_counts\x18\x02 \x03(\x0b\x32,.millstream.v1.ErasurePlan.RecordCountsEntry\x12)\n\x07samples\x18\x03 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x38\n\x11set_aside_folders\x18\x04 \x03(\x0b\x32\x1d.millstream.v1.SetAsideFolder\x12\x13\n\x0b\x61lert_count\x18\x05 \x01(\x04\x12\x10\n\x08warnings\x18\x06 \x03(\t\x12\x18\n\x10unscanned_topics\x18\x07 \x03(\t\x12!\n\x14\x66urther_record_count\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\"\n\x1aomitted_dead_letter_topics\x18\t \x03(\t\x12\x1d\n\x15includes_dead_letters\x18\n \x01(\x08\x12\x1e\n\x16misses_schema_versions\x18\x0b \x01(\x08\x12\x18\n\x10remaining_places\x18\x0c \x03(\t\x1a\x33\n\x11RecordCountsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x42\x17\n\x15_further_record_count\"/\n\x0eSetAsideFolder\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x0c\n\x04path\x18\x02 \x01(\t\"a\n\x0c\x45raseRequest\x12\x0f\n\x07plan_id\x18\x01 \x01(\x0c\x12\x0e\n\x06topics\x18\x02 \x03(\t\x12\x10\n\x08\x61nywhere\x18\x03 \x01(\x08\x12\x1e\n\x16ignore_schema_versions\x18\x04 \x01(\x08\"\x1f\n\rEraseResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\"\x15\n\x13ListErasuresRequest\"[\n\x14ListErasuresResponse\x12.\n\x08\x65rasures\x18\x01 \x03(\x0b\x32\x1c.millstream.v1.ErasureStatus\x12\x13\n\x0bhas_archive\x18\x02 \x01(\x08\"\xd7\x02\n\rErasureStatus\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x12\n\ncreated_ms\x18\x02 \x01(\x03\x12\x0e\n\x06topics\x18\x03 \x03(\t\x12\x14\n\x0crecord_count\x18\x04 \x01(\x04\x12\x13\n\x0bis_complete\x18\x05 \x01(\x08\x12;\n\x12unfinished_brokers\x18\x06 \x03(\x0b\x32\x1f.millstream.v1.UnfinishedBroker\x12\x18\n\x10waits_for_backup\x18\x07 \x01(\x08\x12\x18\n\x10separate_backups\x18\x08 \x03(\t\x12\x16\n\x0e\x62\x61\x63kup_problem\x18\t \x01(\t\x12\x17\n\x0frestored_backup\x18\n \x01(\t\x12\x15\n\rmissed_alerts\x18\x0b \x01(\x08\x12\x14\n\x0cis_inherited\x18\x0c \x01(\x08\x12\x18\n\x10old_versions_url\x18\r \x01(\t\"F\n\x10UnfinishedBroker\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x10\n\x08replicas\x18\x02 \x03(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\"+\n\x13ReadErasuresRequest\x12\x14\n\x0c\x61\x66ter_number\x18\x01 \x01(\x04\"U\n\x14ReadErasuresResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12-\n\x07records\x18\x02 \x01(\x0b\x32\x1c.millstream.v1.ErasedRecords\"j\n\rErasedRecords\x12\'\n\x04runs\x18\x01 \x03(\x0b\x32\x19.millstream.v1.ErasedRuns\x12\x30\n\tunscanned\x18\x02 \x03(\x0b\x32\x1d.millstream.v1.UnscannedRange\"s\n\x0eUnscannedRange\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x14\n\x0cstart_offset\x18\x03 \x01(\x04\x12\x12\n\nend_offset\x18\x04 \x01(\x04\x12\x12\n\nlast_epoch\x18\x05 \x01(\r\"X\n\nErasedRuns\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\r\x12\x0f\n\x07lengths\x18\x04 \x03(\x04\x32\xf4\x02\n\x0e\x45rasureService\x12[\n\x0bPlanErasure\x12!.millstream.v1.PlanErasureRequest\x1a\".millstream.v1.PlanErasureResponse\"\x03\x90\x02\x01\x30\x01\x12G\n\x05\x45rase\x12\x1b.millstream.v1.EraseRequest\x1a\x1c.millstream.v1.EraseResponse\"\x03\x90\x02\x02\x12\\\n\x0cListErasures\x12\".millstream.v1.ListErasuresRequest\x1a#.millstream.v1.ListErasuresResponse\"\x03\x90\x02\x01\x12^\n\x0cReadErasures\x12\".millstream.v1.ReadErasuresRequest\x1a#.millstream.v1.ReadErasuresResponse\"\x03\x90\x02\x01\x30\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -48,33 +48,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PLANERASURERESPONSE']._serialized_start=264
   _globals['_PLANERASURERESPONSE']._serialized_end=378
   _globals['_ERASUREPLAN']._serialized_start=381
-  _globals['_ERASUREPLAN']._serialized_end=858
-  _globals['_ERASUREPLAN_RECORDCOUNTSENTRY']._serialized_start=782
-  _globals['_ERASUREPLAN_RECORDCOUNTSENTRY']._serialized_end=833
-  _globals['_SETASIDEFOLDER']._serialized_start=860
-  _globals['_SETASIDEFOLDER']._serialized_end=907
-  _globals['_ERASEREQUEST']._serialized_start=909
-  _globals['_ERASEREQUEST']._serialized_end=1006
-  _globals['_ERASERESPONSE']._serialized_start=1008
-  _globals['_ERASERESPONSE']._serialized_end=1039
-  _globals['_LISTERASURESREQUEST']._serialized_start=1041
-  _globals['_LISTERASURESREQUEST']._serialized_end=1062
-  _globals['_LISTERASURESRESPONSE']._serialized_start=1064
-  _globals['_LISTERASURESRESPONSE']._serialized_end=1155
-  _globals['_ERASURESTATUS']._serialized_start=1158
-  _globals['_ERASURESTATUS']._serialized_end=1501
-  _globals['_UNFINISHEDBROKER']._serialized_start=1503
-  _globals['_UNFINISHEDBROKER']._serialized_end=1573
-  _globals['_READERASURESREQUEST']._serialized_start=1575
-  _globals['_READERASURESREQUEST']._serialized_end=1618
-  _globals['_READERASURESRESPONSE']._serialized_start=1620
-  _globals['_READERASURESRESPONSE']._serialized_end=1705
-  _globals['_ERASEDRECORDS']._serialized_start=1707
-  _globals['_ERASEDRECORDS']._serialized_end=1813
-  _globals['_UNSCANNEDRANGE']._serialized_start=1815
-  _globals['_UNSCANNEDRANGE']._serialized_end=1930
-  _globals['_ERASEDRUNS']._serialized_start=1932
-  _globals['_ERASEDRUNS']._serialized_end=2020
-  _globals['_ERASURESERVICE']._serialized_start=2023
-  _globals['_ERASURESERVICE']._serialized_end=2395
+  _globals['_ERASUREPLAN']._serialized_end=884
+  _globals['_ERASUREPLAN_RECORDCOUNTSENTRY']._serialized_start=808
+  _globals['_ERASUREPLAN_RECORDCOUNTSENTRY']._serialized_end=859
+  _globals['_SETASIDEFOLDER']._serialized_start=886
+  _globals['_SETASIDEFOLDER']._serialized_end=933
+  _globals['_ERASEREQUEST']._serialized_start=935
+  _globals['_ERASEREQUEST']._serialized_end=1032
+  _globals['_ERASERESPONSE']._serialized_start=1034
+  _globals['_ERASERESPONSE']._serialized_end=1065
+  _globals['_LISTERASURESREQUEST']._serialized_start=1067
+  _globals['_LISTERASURESREQUEST']._serialized_end=1088
+  _globals['_LISTERASURESRESPONSE']._serialized_start=1090
+  _globals['_LISTERASURESRESPONSE']._serialized_end=1181
+  _globals['_ERASURESTATUS']._serialized_start=1184
+  _globals['_ERASURESTATUS']._serialized_end=1527
+  _globals['_UNFINISHEDBROKER']._serialized_start=1529
+  _globals['_UNFINISHEDBROKER']._serialized_end=1599
+  _globals['_READERASURESREQUEST']._serialized_start=1601
+  _globals['_READERASURESREQUEST']._serialized_end=1644
+  _globals['_READERASURESRESPONSE']._serialized_start=1646
+  _globals['_READERASURESRESPONSE']._serialized_end=1731
+  _globals['_ERASEDRECORDS']._serialized_start=1733
+  _globals['_ERASEDRECORDS']._serialized_end=1839
+  _globals['_UNSCANNEDRANGE']._serialized_start=1841
+  _globals['_UNSCANNEDRANGE']._serialized_end=1956
+  _globals['_ERASEDRUNS']._serialized_start=1958
+  _globals['_ERASEDRUNS']._serialized_end=2046
+  _globals['_ERASURESERVICE']._serialized_start=2049
+  _globals['_ERASURESERVICE']._serialized_end=2421
 # @@protoc_insertion_point(module_scope)

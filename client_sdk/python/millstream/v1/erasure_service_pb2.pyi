@@ -38,10 +38,10 @@ class PlanErasureRequest(_message.Message):
     until_ms: _builtins.int
     """Only records before this time, milliseconds since 1970 UTC."""
     anywhere: _builtins.bool
-    """Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too."""
+    """Text also matches in the names of fields and headers. Set `EraseRequest.anywhere` too."""
     include_dead_letters: _builtins.bool
-    """Also select every dead-letter topic that may have records of the selected topics. The call fails if the caller may not read
-    and delete one of them, or if some queues cannot be listed.
+    """Fail if the caller may not read and delete every dead-letter topic of the selected topics, or if some queues cannot be listed.
+    Otherwise, the plan covers the other dead-letter topics, and reports these.
     """
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -141,6 +141,7 @@ class ErasurePlan(_message.Message):
     OMITTED_DEAD_LETTER_TOPICS_FIELD_NUMBER: _builtins.int
     INCLUDES_DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     MISSES_SCHEMA_VERSIONS_FIELD_NUMBER: _builtins.int
+    REMAINING_PLACES_FIELD_NUMBER: _builtins.int
     plan_id: _builtins.bytes
     """Identifies the plan for `Erase`."""
     alert_count: _builtins.int
@@ -148,7 +149,7 @@ class ErasurePlan(_message.Message):
     further_record_count: _builtins.int
     """Number of further records that `anywhere` would match."""
     includes_dead_letters: _builtins.bool
-    """True if `include_dead_letters` was applied."""
+    """Always true. It can be false only in a plan of version 0.7.0, whose erasure also deletes records that it has not scanned."""
     misses_schema_versions: _builtins.bool
     """True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
     `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
@@ -163,7 +164,7 @@ class ErasurePlan(_message.Message):
 
     @_builtins.property
     def set_aside_folders(self) -> _containers.RepeatedCompositeFieldContainer[Global___SetAsideFolder]:
-        """The folders that repairs have set aside. They cannot be searched, and are deleted as a whole."""
+        """The archive's objects that nothing refers to any more. The erasure deletes them before the archive's next sweep would."""
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -171,13 +172,15 @@ class ErasurePlan(_message.Message):
 
     @_builtins.property
     def unscanned_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records."""
+        """The deleted topics that the request names. The erasure removes at once any of their files that still await removal."""
 
     @_builtins.property
     def omitted_dead_letter_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The dead-letter topics that may have records of the selected topics, but are not selected. `(hidden)` stands for those that the
-        caller may not describe.
-        """
+        """The dead-letter topics that the caller may not read and delete. `(hidden)` stands for those that the caller may not describe."""
+
+    @_builtins.property
+    def remaining_places(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The `warnings` about places that may have matches, and that the erasure leaves unchanged."""
 
     def __init__(
         self,
@@ -193,10 +196,11 @@ class ErasurePlan(_message.Message):
         omitted_dead_letter_topics: _abc.Iterable[_builtins.str] | None = ...,
         includes_dead_letters: _builtins.bool = ...,
         misses_schema_versions: _builtins.bool = ...,
+        remaining_places: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "alert_count", b"alert_count", "further_record_count", b"further_record_count", "includes_dead_letters", b"includes_dead_letters", "misses_schema_versions", b"misses_schema_versions", "omitted_dead_letter_topics", b"omitted_dead_letter_topics", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "alert_count", b"alert_count", "further_record_count", b"further_record_count", "includes_dead_letters", b"includes_dead_letters", "misses_schema_versions", b"misses_schema_versions", "omitted_dead_letter_topics", b"omitted_dead_letter_topics", "plan_id", b"plan_id", "record_counts", b"record_counts", "remaining_places", b"remaining_places", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
     _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015
@@ -206,7 +210,7 @@ Global___ErasurePlan: _TypeAlias = ErasurePlan  # noqa: Y015
 
 @_typing.final
 class SetAsideFolder(_message.Message):
-    """A folder with the files of a corrupt log."""
+    """An unused object of the archive."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -215,7 +219,7 @@ class SetAsideFolder(_message.Message):
     node_id: _builtins.int
     """Node id of the broker."""
     path: _builtins.str
-    """The folder."""
+    """Its URL."""
     def __init__(
         self,
         *,
@@ -507,7 +511,7 @@ class ErasedRecords(_message.Message):
 
     @_builtins.property
     def unscanned(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnscannedRange]:
-        """Deleted records that the scan could not see. Any copy of them is erased, whether or not it matches."""
+        """Only in the erasures of releases up to 0.7.0: deleted records that the scan could not see. Any copy of them is erased."""
 
     def __init__(
         self,

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream_protocol.v1 import clock_pb2 as millstream__server_dot_v1_dot_clock__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n*millstream_server/v1/backup_metadata.proto\x12\x14millstream_server.v1\x1a millstream_server/v1/clock.proto\"\x8f\x03\n\rChangeBackups\x12\x34\n\x06\x63ommit\x18\x01 \x01(\x0b\x32\".millstream_server.v1.BackupCommitH\x00\x12>\n\x0b\x64\x65stination\x18\x02 \x01(\x0b\x32\'.millstream_server.v1.BackupDestinationH\x00\x12\x35\n\x06origin\x18\x03 \x01(\x0b\x32#.millstream_server.v1.RestoreOriginH\x00\x12?\n\x0frestore_reports\x18\x04 \x01(\x0b\x32$.millstream_server.v1.RestoreReportsH\x00\x12\x30\n\x07\x65rasure\x18\x05 \x01(\x0b\x32\x1d.millstream_server.v1.ErasureH\x00\x12=\n\x0e\x65rasure_report\x18\x06 \x01(\x0b\x32#.millstream_server.v1.ErasureReportH\x00\x12\x17\n\rbackup_erased\x18\x07 \x01(\x04H\x00\x42\x06\n\x04kind\"\x89\x03\n\rBackupsRecord\x12\x32\n\x06\x63ommit\x18\x01 \x01(\x0b\x32\".millstream_server.v1.BackupCommit\x12=\n\x0c\x64\x65stinations\x18\x02 \x03(\x0b\x32\'.millstream_server.v1.BackupDestination\x12\x33\n\x06origin\x18\x03 \x01(\x0b\x32#.millstream_server.v1.RestoreOrigin\x12\x34\n\x07sources\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RestoreSource\x12/\n\x08\x65rasures\x18\x05 \x03(\x0b\x32\x1d.millstream_server.v1.Erasure\x12\x38\n\rformer_topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.FormerTopic\x12/\n\x06\x63opies\x18\x07 \x03(\x0b\x32\x1f.millstream_server.v1.TopicCopy\"F\n\x0b\x46ormerTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\"6\n\tTopicCopy\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x17\n\x0fsource_topic_id\x18\x02 \x01(\x0c\"@\n\x0cStoredObject\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x0e\n\x06\x63rc32c\x18\x03 \x01(\x07\"\xeb\x01\n\x0c\x42\x61\x63kupCommit\x12\x12\n\narchive_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12\x19\n\x11previous_sequence\x18\x03 \x01(\x04\x12\x0e\n\x06\x63ut_ms\x18\x04 \x01(\x03\x12\x31\n\x05point\x18\x05 \x01(\x0b\x32\".millstream_server.v1.StoredObject\x12\x0f\n\x07\x65rasure\x18\x06 \x01(\x04\x12\x12\n\nsize_bytes\x18\x07 \x01(\x04\x12\x1d\n\x15stale_partition_count\x18\x08 \x01(\r\x12\x13\n\x0b\x63omplete_ms\x18\t \x01(\x03\"T\n\x11\x42\x61\x63kupDestination\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x65rasure\x18\x03 \x01(\x04\x12\x11\n\tbackup_id\x18\x04 \x01(\t\"\xda\x03\n\rRestoreOrigin\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0c\n\x04root\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x0e\n\x06\x63ut_ms\x18\x04 \x01(\x03\x12\x10\n\x08sequence\x18\x05 \x01(\x04\x12\x13\n\x0bis_imported\x18\x06 \x01(\x08\x12\x18\n\x10next_producer_id\x18\x07 \x01(\x04\x12\x45\n\tretention\x18\x08 \x03(\x0b\x32\x32.millstream_server.v1.RestoreOrigin.RetentionEntry\x12/\n\x08\x65rasures\x18\t \x03(\x0b\x32\x1d.millstream_server.v1.Erasure\x12\x30\n\x04\x65nds\x18\n \x03(\x0b\x32\".millstream_server.v1.RestoredEnds\x12\x0f\n\x07time_ms\x18\x0b \x01(\x03\x12:\n\x0b\x63lock_jumps\x18\x0c \x03(\x0b\x32%.millstream_server.v1.ClockJumpRecord\x12 \n\x18initial_metadata_version\x18\r \x01(\r\x1a\x30\n\x0eRetentionEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x12:\x02\x38\x01\"5\n\x0cRestoredEnds\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x13\n\x0b\x65nd_offsets\x18\x02 \x03(\x04\"\xbf\x02\n\rRestoreSource\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0b\n\x03url\x18\x03 \x01(\t\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x34\n\x08manifest\x18\x06 \x01(\x0b\x32\".millstream_server.v1.StoredObject\x12\x14\n\x0cstart_offset\x18\x07 \x01(\x04\x12\x12\n\nend_offset\x18\x08 \x01(\x04\x12\x12\n\nsize_bytes\x18\t \x01(\x04\x12\x17\n\x0fsource_topic_id\x18\n \x01(\x0c\x12\x1a\n\x12\x66irst_leader_epoch\x18\x0b \x01(\r\x12\x34\n\x07reports\x18\x0c \x03(\x0b\x32#.millstream_server.v1.RestoreReport\x12\x0f\n\x07time_ms\x18\r \x01(\x03\"\xa2\x01\n\rAttachSources\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x14\n\x0cleader_epoch\x18\x02 \x01(\r\x12\x34\n\x07sources\x18\x03 \x03(\x0b\x32#.millstream_server.v1.RestoreSource\x12\x33\n\x06shared\x18\x04 \x01(\x0b\x32#.millstream_server.v1.RestoreSource\"F\n\x0eRestoreReports\x12\x34\n\x07reports\x18\x01 \x03(\x0b\x32#.millstream_server.v1.RestoreReport\"\x92\x01\n\rRestoreReport\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0f\n\x07node_id\x18\x03 \x01(\r\x12\x12\n\nnode_epoch\x18\x04 \x01(\x04\x12\x17\n\x0fremaining_bytes\x18\x05 \x01(\x04\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x0f\n\x07is_done\x18\x07 \x01(\x08\"\x90\x02\n\x07\x45rasure\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x12\n\nerasure_id\x18\x02 \x01(\x0c\x12\x11\n\ttopic_ids\x18\x03 \x03(\x0c\x12\x12\n\ncreated_ms\x18\x04 \x01(\x03\x12\x14\n\x0crecord_count\x18\x05 \x01(\x04\x12\x16\n\x0elog_end_offset\x18\x06 \x01(\x04\x12\x13\n\x0bpass_number\x18\x07 \x01(\r\x12\x19\n\x11reported_node_ids\x18\x08 \x03(\r\x12\r\n\x05\x66ound\x18\t \x01(\x08\x12\x1a\n\x12\x61re_replicas_clean\x18\n \x01(\x08\x12\x17\n\x0fis_backup_clean\x18\x0b \x01(\x08\x12\x18\n\x10has_alert_copies\x18\x0c \x01(\x08\"T\n\rErasureReport\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0f\n\x07node_id\x18\x02 \x01(\r\x12\x13\n\x0bpass_number\x18\x03 \x01(\r\x12\r\n\x05\x66ound\x18\x04 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n*millstream_server/v1/backup_metadata.proto\x12\x14millstream_server.v1\x1a millstream_server/v1/clock.proto\"\xa8\x03\n\rChangeBackups\x12\x34\n\x06\x63ommit\x18\x01 \x01(\x0b\x32\".millstream_server.v1.BackupCommitH\x00\x12>\n\x0b\x64\x65stination\x18\x02 \x01(\x0b\x32\'.millstream_server.v1.BackupDestinationH\x00\x12\x35\n\x06origin\x18\x03 \x01(\x0b\x32#.millstream_server.v1.RestoreOriginH\x00\x12?\n\x0frestore_reports\x18\x04 \x01(\x0b\x32$.millstream_server.v1.RestoreReportsH\x00\x12\x30\n\x07\x65rasure\x18\x05 \x01(\x0b\x32\x1d.millstream_server.v1.ErasureH\x00\x12=\n\x0e\x65rasure_report\x18\x06 \x01(\x0b\x32#.millstream_server.v1.ErasureReportH\x00\x12\x17\n\rbackup_erased\x18\x07 \x01(\x04H\x00\x12\x17\n\rforgotten_url\x18\x08 \x01(\tH\x00\x42\x06\n\x04kind\"\x89\x03\n\rBackupsRecord\x12\x32\n\x06\x63ommit\x18\x01 \x01(\x0b\x32\".millstream_server.v1.BackupCommit\x12=\n\x0c\x64\x65stinations\x18\x02 \x03(\x0b\x32\'.millstream_server.v1.BackupDestination\x12\x33\n\x06origin\x18\x03 \x01(\x0b\x32#.millstream_server.v1.RestoreOrigin\x12\x34\n\x07sources\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RestoreSource\x12/\n\x08\x65rasures\x18\x05 \x03(\x0b\x32\x1d.millstream_server.v1.Erasure\x12\x38\n\rformer_topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.FormerTopic\x12/\n\x06\x63opies\x18\x07 \x03(\x0b\x32\x1f.millstream_server.v1.TopicCopy\"F\n\x0b\x46ormerTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\"6\n\tTopicCopy\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x17\n\x0fsource_topic_id\x18\x02 \x01(\x0c\"@\n\x0cStoredObject\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x0e\n\x06\x63rc32c\x18\x03 \x01(\x07\"\xeb\x01\n\x0c\x42\x61\x63kupCommit\x12\x12\n\narchive_id\x18\x01 \x01(\t\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12\x19\n\x11previous_sequence\x18\x03 \x01(\x04\x12\x0e\n\x06\x63ut_ms\x18\x04 \x01(\x03\x12\x31\n\x05point\x18\x05 \x01(\x0b\x32\".millstream_server.v1.StoredObject\x12\x0f\n\x07\x65rasure\x18\x06 \x01(\x04\x12\x12\n\nsize_bytes\x18\x07 \x01(\x04\x12\x1d\n\x15stale_partition_count\x18\x08 \x01(\r\x12\x13\n\x0b\x63omplete_ms\x18\t \x01(\x03\"T\n\x11\x42\x61\x63kupDestination\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x65rasure\x18\x03 \x01(\x04\x12\x11\n\tbackup_id\x18\x04 \x01(\t\"\xda\x03\n\rRestoreOrigin\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0c\n\x04root\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x0e\n\x06\x63ut_ms\x18\x04 \x01(\x03\x12\x10\n\x08sequence\x18\x05 \x01(\x04\x12\x13\n\x0bis_imported\x18\x06 \x01(\x08\x12\x18\n\x10next_producer_id\x18\x07 \x01(\x04\x12\x45\n\tretention\x18\x08 \x03(\x0b\x32\x32.millstream_server.v1.RestoreOrigin.RetentionEntry\x12/\n\x08\x65rasures\x18\t \x03(\x0b\x32\x1d.millstream_server.v1.Erasure\x12\x30\n\x04\x65nds\x18\n \x03(\x0b\x32\".millstream_server.v1.RestoredEnds\x12\x0f\n\x07time_ms\x18\x0b \x01(\x03\x12:\n\x0b\x63lock_jumps\x18\x0c \x03(\x0b\x32%.millstream_server.v1.ClockJumpRecord\x12 \n\x18initial_metadata_version\x18\r \x01(\r\x1a\x30\n\x0eRetentionEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x12:\x02\x38\x01\"5\n\x0cRestoredEnds\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x13\n\x0b\x65nd_offsets\x18\x02 \x03(\x04\"\xbf\x02\n\rRestoreSource\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0b\n\x03url\x18\x03 \x01(\t\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x34\n\x08manifest\x18\x06 \x01(\x0b\x32\".millstream_server.v1.StoredObject\x12\x14\n\x0cstart_offset\x18\x07 \x01(\x04\x12\x12\n\nend_offset\x18\x08 \x01(\x04\x12\x12\n\nsize_bytes\x18\t \x01(\x04\x12\x17\n\x0fsource_topic_id\x18\n \x01(\x0c\x12\x1a\n\x12\x66irst_leader_epoch\x18\x0b \x01(\r\x12\x34\n\x07reports\x18\x0c \x03(\x0b\x32#.millstream_server.v1.RestoreReport\x12\x0f\n\x07time_ms\x18\r \x01(\x03\"\xa2\x01\n\rAttachSources\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x14\n\x0cleader_epoch\x18\x02 \x01(\r\x12\x34\n\x07sources\x18\x03 \x03(\x0b\x32#.millstream_server.v1.RestoreSource\x12\x33\n\x06shared\x18\x04 \x01(\x0b\x32#.millstream_server.v1.RestoreSource\"F\n\x0eRestoreReports\x12\x34\n\x07reports\x18\x01 \x03(\x0b\x32#.millstream_server.v1.RestoreReport\"\x92\x01\n\rRestoreReport\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0f\n\x07node_id\x18\x03 \x01(\r\x12\x12\n\nnode_epoch\x18\x04 \x01(\x04\x12\x17\n\x0fremaining_bytes\x18\x05 \x01(\x04\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x0f\n\x07is_done\x18\x07 \x01(\x08\"\x90\x02\n\x07\x45rasure\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x12\n\nerasure_id\x18\x02 \x01(\x0c\x12\x11\n\ttopic_ids\x18\x03 \x03(\x0c\x12\x12\n\ncreated_ms\x18\x04 \x01(\x03\x12\x14\n\x0crecord_count\x18\x05 \x01(\x04\x12\x16\n\x0elog_end_offset\x18\x06 \x01(\x04\x12\x13\n\x0bpass_number\x18\x07 \x01(\r\x12\x19\n\x11reported_node_ids\x18\x08 \x03(\r\x12\r\n\x05\x66ound\x18\t \x01(\x08\x12\x1a\n\x12\x61re_replicas_clean\x18\n \x01(\x08\x12\x17\n\x0fis_backup_clean\x18\x0b \x01(\x08\x12\x18\n\x10has_alert_copies\x18\x0c \x01(\x08\"T\n\rErasureReport\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0f\n\x07node_id\x18\x02 \x01(\r\x12\x13\n\x0bpass_number\x18\x03 \x01(\r\x12\r\n\x05\x66ound\x18\x04 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,35 +35,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTOREORIGIN_RETENTIONENTRY']._loaded_options = None
   _globals['_RESTOREORIGIN_RETENTIONENTRY']._serialized_options = b'8\001'
   _globals['_CHANGEBACKUPS']._serialized_start=103
-  _globals['_CHANGEBACKUPS']._serialized_end=502
-  _globals['_BACKUPSRECORD']._serialized_start=505
-  _globals['_BACKUPSRECORD']._serialized_end=898
-  _globals['_FORMERTOPIC']._serialized_start=900
-  _globals['_FORMERTOPIC']._serialized_end=970
-  _globals['_TOPICCOPY']._serialized_start=972
-  _globals['_TOPICCOPY']._serialized_end=1026
-  _globals['_STOREDOBJECT']._serialized_start=1028
-  _globals['_STOREDOBJECT']._serialized_end=1092
-  _globals['_BACKUPCOMMIT']._serialized_start=1095
-  _globals['_BACKUPCOMMIT']._serialized_end=1330
-  _globals['_BACKUPDESTINATION']._serialized_start=1332
-  _globals['_BACKUPDESTINATION']._serialized_end=1416
-  _globals['_RESTOREORIGIN']._serialized_start=1419
-  _globals['_RESTOREORIGIN']._serialized_end=1893
-  _globals['_RESTOREORIGIN_RETENTIONENTRY']._serialized_start=1845
-  _globals['_RESTOREORIGIN_RETENTIONENTRY']._serialized_end=1893
-  _globals['_RESTOREDENDS']._serialized_start=1895
-  _globals['_RESTOREDENDS']._serialized_end=1948
-  _globals['_RESTORESOURCE']._serialized_start=1951
-  _globals['_RESTORESOURCE']._serialized_end=2270
-  _globals['_ATTACHSOURCES']._serialized_start=2273
-  _globals['_ATTACHSOURCES']._serialized_end=2435
-  _globals['_RESTOREREPORTS']._serialized_start=2437
-  _globals['_RESTOREREPORTS']._serialized_end=2507
-  _globals['_RESTOREREPORT']._serialized_start=2510
-  _globals['_RESTOREREPORT']._serialized_end=2656
-  _globals['_ERASURE']._serialized_start=2659
-  _globals['_ERASURE']._serialized_end=2931
-  _globals['_ERASUREREPORT']._serialized_start=2933
-  _globals['_ERASUREREPORT']._serialized_end=3017
+  _globals['_CHANGEBACKUPS']._serialized_end=527
+  _globals['_BACKUPSRECORD']._serialized_start=530
+  _globals['_BACKUPSRECORD']._serialized_end=923
+  _globals['_FORMERTOPIC']._serialized_start=925
+  _globals['_FORMERTOPIC']._serialized_end=995
+  _globals['_TOPICCOPY']._serialized_start=997
+  _globals['_TOPICCOPY']._serialized_end=1051
+  _globals['_STOREDOBJECT']._serialized_start=1053
+  _globals['_STOREDOBJECT']._serialized_end=1117
+  _globals['_BACKUPCOMMIT']._serialized_start=1120
+  _globals['_BACKUPCOMMIT']._serialized_end=1355
+  _globals['_BACKUPDESTINATION']._serialized_start=1357
+  _globals['_BACKUPDESTINATION']._serialized_end=1441
+  _globals['_RESTOREORIGIN']._serialized_start=1444
+  _globals['_RESTOREORIGIN']._serialized_end=1918
+  _globals['_RESTOREORIGIN_RETENTIONENTRY']._serialized_start=1870
+  _globals['_RESTOREORIGIN_RETENTIONENTRY']._serialized_end=1918
+  _globals['_RESTOREDENDS']._serialized_start=1920
+  _globals['_RESTOREDENDS']._serialized_end=1973
+  _globals['_RESTORESOURCE']._serialized_start=1976
+  _globals['_RESTORESOURCE']._serialized_end=2295
+  _globals['_ATTACHSOURCES']._serialized_start=2298
+  _globals['_ATTACHSOURCES']._serialized_end=2460
+  _globals['_RESTOREREPORTS']._serialized_start=2462
+  _globals['_RESTOREREPORTS']._serialized_end=2532
+  _globals['_RESTOREREPORT']._serialized_start=2535
+  _globals['_RESTOREREPORT']._serialized_end=2681
+  _globals['_ERASURE']._serialized_start=2684
+  _globals['_ERASURE']._serialized_end=2956
+  _globals['_ERASUREREPORT']._serialized_start=2958
+  _globals['_ERASUREREPORT']._serialized_end=3042
 # @@protoc_insertion_point(module_scope)

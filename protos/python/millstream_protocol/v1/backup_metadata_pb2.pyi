@@ -32,8 +32,11 @@ class ChangeBackups(_message.Message):
     ERASURE_FIELD_NUMBER: _builtins.int
     ERASURE_REPORT_FIELD_NUMBER: _builtins.int
     BACKUP_ERASED_FIELD_NUMBER: _builtins.int
+    FORGOTTEN_URL_FIELD_NUMBER: _builtins.int
     backup_erased: _builtins.int
     """The continuous backup has no records of the erasures up to this number any more."""
+    forgotten_url: _builtins.str
+    """From metadata version 18 on: forgets the separate backup with this URL, or the origin's URL if this is `URL/ROOT`."""
     @_builtins.property
     def commit(self) -> Global___BackupCommit:
         """Replaces the point of the continuous backup."""
@@ -68,12 +71,13 @@ class ChangeBackups(_message.Message):
         erasure: Global___Erasure | None = ...,
         erasure_report: Global___ErasureReport | None = ...,
         backup_erased: _builtins.int = ...,
+        forgotten_url: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_erased", b"backup_erased", "commit", b"commit", "destination", b"destination", "erasure", b"erasure", "erasure_report", b"erasure_report", "kind", b"kind", "origin", b"origin", "restore_reports", b"restore_reports"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup_erased", b"backup_erased", "commit", b"commit", "destination", b"destination", "erasure", b"erasure", "erasure_report", b"erasure_report", "forgotten_url", b"forgotten_url", "kind", b"kind", "origin", b"origin", "restore_reports", b"restore_reports"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_erased", b"backup_erased", "commit", b"commit", "destination", b"destination", "erasure", b"erasure", "erasure_report", b"erasure_report", "kind", b"kind", "origin", b"origin", "restore_reports", b"restore_reports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_erased", b"backup_erased", "commit", b"commit", "destination", b"destination", "erasure", b"erasure", "erasure_report", b"erasure_report", "forgotten_url", b"forgotten_url", "kind", b"kind", "origin", b"origin", "restore_reports", b"restore_reports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["commit", "destination", "origin", "restore_reports", "erasure", "erasure_report", "backup_erased"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["commit", "destination", "origin", "restore_reports", "erasure", "erasure_report", "backup_erased", "forgotten_url"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -355,7 +359,7 @@ class RestoreOrigin(_message.Message):
     CLOCK_JUMPS_FIELD_NUMBER: _builtins.int
     INITIAL_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     url: _builtins.str
-    """URL of the store."""
+    """URL of the store. Empty: an operator has deleted the backup."""
     root: _builtins.str
     """The prefix of the backup's keys."""
     cluster_id: _builtins.str

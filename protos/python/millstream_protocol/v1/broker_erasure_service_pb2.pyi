@@ -83,7 +83,7 @@ class FindMatchesResponse(_message.Message):
     """The place of the first of them, and the reason."""
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
-        """All of them."""
+        """All of them. Its `unscanned` has the deleted offsets that the broker with the plan looks for in the backups."""
 
     @_builtins.property
     def samples(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
@@ -489,10 +489,13 @@ class DescribeErasingResponse(_message.Message):
     FOLLOW_UPS_FIELD_NUMBER: _builtins.int
     MISSED_FOLLOW_UPS_FIELD_NUMBER: _builtins.int
     ERASES_SET_ASIDE_RECORDS_FIELD_NUMBER: _builtins.int
+    KEEPS_SET_ASIDE_FOLDERS_FIELD_NUMBER: _builtins.int
     backup_problem: _builtins.str
     """Why the backup rounds that it drives fail."""
     erases_set_aside_records: _builtins.bool
     """Always true. Without it, a broker of 0.7.0 rejects the erasure of records in set-aside segments."""
+    keeps_set_aside_folders: _builtins.bool
+    """Always true. A broker of 0.7.0 deletes `set_aside_folders` in any erasure of their topics."""
     @_builtins.property
     def set_aside_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The set-aside folders."""
@@ -518,10 +521,11 @@ class DescribeErasingResponse(_message.Message):
         follow_ups: _abc.Iterable[_builtins.int] | None = ...,
         missed_follow_ups: _abc.Iterable[_builtins.int] | None = ...,
         erases_set_aside_records: _builtins.bool = ...,
+        keeps_set_aside_folders: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "erases_set_aside_records", b"erases_set_aside_records", "follow_ups", b"follow_ups", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "erases_set_aside_records", b"erases_set_aside_records", "follow_ups", b"follow_ups", "keeps_set_aside_folders", b"keeps_set_aside_folders", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

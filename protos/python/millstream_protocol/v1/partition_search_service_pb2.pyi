@@ -762,7 +762,7 @@ class ErasureFilter(_message.Message):
     query: _builtins.str
     """As in `SearchRequest`."""
     anywhere: _builtins.bool
-    """Also find text in keys, and in the names of fields and headers."""
+    """Also find text in the names of fields and headers."""
     def __init__(
         self,
         *,

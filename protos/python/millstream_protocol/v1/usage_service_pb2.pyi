@@ -239,6 +239,26 @@ class DiskReport(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class DamagedFoldersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     IS_FILLING_FIELD_NUMBER: _builtins.int
     FULL_IN_MS_FIELD_NUMBER: _builtins.int
     GROWING_TOPIC_IDS_FIELD_NUMBER: _builtins.int
@@ -248,6 +268,7 @@ class DiskReport(_message.Message):
     SEALING_OBSTACLE_FIELD_NUMBER: _builtins.int
     LIMIT_HAS_DELETED_FIELD_NUMBER: _builtins.int
     SEALING_LAG_FIELD_NUMBER: _builtins.int
+    DAMAGED_FOLDERS_FIELD_NUMBER: _builtins.int
     is_filling: _builtins.bool
     """True if little space is left, or if the logs will fill the disk within hours."""
     full_in_ms: _builtins.int
@@ -272,6 +293,10 @@ class DiskReport(_message.Message):
     def sealing_lag(self) -> Global___SealingLag:
         """Set while records arrive faster than the broker seals them."""
 
+    @_builtins.property
+    def damaged_folders(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The size in bytes of each `*.damaged` folder, by path."""
+
     def __init__(
         self,
         *,
@@ -284,10 +309,11 @@ class DiskReport(_message.Message):
         sealing_obstacle: _builtins.str = ...,
         limit_has_deleted: _builtins.bool = ...,
         sealing_lag: Global___SealingLag | None = ...,
+        damaged_folders: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "sealing_lag", b"sealing_lag"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_has_deleted", b"limit_has_deleted", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_lag", b"sealing_lag", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "damaged_folders", b"damaged_folders", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_has_deleted", b"limit_has_deleted", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_lag", b"sealing_lag", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__full_in_ms: _TypeAlias = _typing.Literal["full_in_ms"]  # noqa: Y015
     _WhichOneofArgType__full_in_ms: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms"]  # noqa: Y015

@@ -152,8 +152,9 @@ class BrokerArchive:
         return {} if self._reads is None else {"broker-reads-archive": self._reads.run}
 
     def notice_restore(self) -> Loops:
-        """Enable remote reads once a restore needs them, and return their task."""
-        if self._replicas.reader.archived is None and self._context.cluster.image.backups.sources:
+        """Enable remote reads once a restore or an erasure may need them, and return their task."""
+        backups = self._context.cluster.image.backups
+        if self._replicas.reader.archived is None and (backups.sources or backups.destinations):
             return {"broker-reads-backup": self._attach_reads().run}
         return {}
 

@@ -83,7 +83,7 @@ class Eviction:
         )
         if limit is None:
             return 0
-        return sum(log.size_bytes for log in context.directory.all_logs()) - limit
+        return context.directory.used_bytes() - limit
 
     async def _free(self, replicas: list[Replica], excess_bytes: int) -> None:
         context = self._context

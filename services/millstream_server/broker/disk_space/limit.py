@@ -4,7 +4,8 @@ The broker chooses the records from its own replicas, and asks their leaders to 
 names offsets instead of amounts, so retries and the requests of other replicas do not add up.
 
 ``eviction.py`` keeps tiered topics within the limit. They do not count here, so that an outage of
-the archive deletes neither their records nor those of other topics.
+the archive deletes neither their records nor those of other topics. ``*.damaged`` folders count,
+but only an operator deletes them.
 """
 
 import asyncio
@@ -25,6 +26,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import evictable_bytes
 from millstream_server.broker.replicas.unsealed import is_in_isr, lasting_bytes
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.storage.model.log_key import LogKey
 
@@ -34,6 +36,8 @@ _TIMEOUT_S = 5.0
 # Otherwise a flood would be rejected again after each deletion.
 _URGENT_MS = 5 * 60_000
 _HOUR_MS = 3_600_000
+# Measuring the *.damaged folders lists the whole log directory.
+_MEASURE_MS = 10_000
 
 
 class DiskLimit:
@@ -50,6 +54,7 @@ class DiskLimit:
         self.deleted_records = 0
         self._urgent_until_ms = 0
         self._reported_until_ms = 0
+        self._measure_at_ms = 0
 
     @property
     def has_deleted(self) -> bool:
@@ -69,7 +74,10 @@ class DiskLimit:
         config = self._context.config
         while config.disk_bytes_max or config.disk_percent_max:
             if (limit := self.size_bytes) is not None:
-                used_bytes = sum(log.size_bytes for log in context.directory.all_logs())
+                if (now_ms := context.clock.monotonic_ms()) >= self._measure_at_ms:
+                    self._measure_at_ms = now_ms + _MEASURE_MS
+                    await run_job(context.reads, context.directory.measure_damaged)
+                used_bytes = context.directory.used_bytes()
                 # A broker is normally at its limit, which must not slow down a short catch-up.
                 context.disk.note_headroom(limit + limit_plan.step_bytes(limit) - used_bytes)
                 # Until all replicas are open, the wrong topics could seem to be the largest.
@@ -102,7 +110,8 @@ class DiskLimit:
         for replica in limited:
             by_topic[replica.state.topic_id] += sizes[replica.log.key]
         shared_bytes = 0 if is_urgent else context.sealing.lasting_backlog.shared_bytes
-        counted_bytes = sum(sizes.values()) + shared_bytes
+        damaged_bytes = sum(context.directory.damaged_sizes.values())
+        counted_bytes = sum(sizes.values()) + shared_bytes + damaged_bytes
         excess_bytes = min(used_bytes, counted_bytes) - limit
         deletable = limit_plan.deletable_bytes(by_topic.total(), limit)
         span_topic_ids = {
@@ -124,6 +133,11 @@ class DiskLimit:
         failures = await asyncio.gather(*map(self._delete, requests))
         if excess_bytes > deletable:
             other = format_size(sum(sizes.values()) - by_topic.total())
+            if damaged_bytes:
+                return (
+                    f"*.damaged folders use {format_size(damaged_bytes)}, and topics other than "
+                    f"log topics {other}; delete those folders, or raise the limit"
+                )
             return (
                 f"it deletes only from log topics, and other topics use {other}; "
                 "lower their retention, or raise the limit"

@@ -63,6 +63,7 @@ class DiskMonitor:
             sealing_obstacle=self._context.sealing.backlog.stuck_reason,
             sealing_lag=self._context.sealing.backlog.lag,
             limit_has_deleted=self._limit.has_deleted,
+            damaged_folders=self._context.directory.damaged_sizes,
         )
 
     def _sizes(self) -> Counter[bytes]:

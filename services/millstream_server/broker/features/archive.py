@@ -65,8 +65,8 @@ class ArchiveFeature(Protocol):
         """Return the task that maintains the read cache, if the broker has an archive."""
 
     def notice_restore(self) -> Loops:
-        """Enable remote reads on a broker without an archive, once the image has a restore source.
-        Return the tasks that must start now."""
+        """Enable remote reads on a broker without an archive, once the image has a restore source
+        or a separate backup. Return the tasks that must start now."""
 
     async def check_at_startup(self) -> None:
         """Check the archive once the node has a session. Raises ServiceError."""

@@ -19,6 +19,7 @@ from millstream_server.broker.replicas.log_comparison import comparison_of
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
 _TIMEOUT_S = 10.0
@@ -45,9 +46,15 @@ class FormerReplicas:
             self._pending[log] = None
             self._wake.set()
 
-    async def run(self, on_replicated: Callable[[Log], None]) -> None:
+    def is_kept(self, log: Log) -> bool:
+        """Return True if a comparison has shown that a log may be the last copy of some records."""
+        return log in self._kept
+
+    async def run(
+        self, on_replicated: Callable[[Log], None], on_kept: Callable[[LogKey], None]
+    ) -> None:
         """Compare logs until cancelled. ``on_replicated`` receives each log of which the leader has
-        every record that retention has not deleted."""
+        every record that retention has not deleted, and ``on_kept`` the keys of the others."""
         backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         while True:
             await self._wake.wait()
@@ -57,6 +64,8 @@ class FormerReplicas:
                 del self._pending[log]
                 try:
                     await self._compare(log, on_replicated)
+                    if log in self._kept:
+                        on_kept(log.key)
                 except ServiceError as error:
                     failure = str(error)
                     self.compare(log)

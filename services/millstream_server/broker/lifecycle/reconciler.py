@@ -7,10 +7,10 @@ All brokers use the same order, so a partition's leader and followers are ready 
 time. This matters because writes wait for all of them.
 
 Data is never removed just because the metadata lacks it. A log is set aside as deleted only if the
-metadata records its topic's deletion, if the broker has seen the reassignment or the leader has
-confirmed that it has the records, or if an erasure names its topic. Except in an erasure, it then
-stays on the disk for a while. If a partition returns to a log that has missed deletions, the
-follower finds that log stale, and it is replaced.
+metadata records its topic's deletion, if the broker has seen the reassignment, or if the leader has
+confirmed that it has the records. Except in an erasure, it then stays on the disk for a while. If a
+partition returns to a log that has missed deletions, the follower finds that log stale, and it is
+replaced.
 """
 
 import asyncio
@@ -44,6 +44,8 @@ from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
 
 _log = structlog.get_logger()
+# Precedes every leader epoch, because an erasure cannot wait for the next election.
+_ANY_EPOCH = -1
 # The number of partitions that are processed together. It is large enough to share syncs, and small
 # enough that the first partitions are served soon.
 _TOGETHER = 200
@@ -146,6 +148,8 @@ class Reconciler:
     def release(self, log: Log) -> None:
         """Treat a former replica whose records the leader has like one that was seen to move."""
         self._unassigned.setdefault(log.key, log.epochs.latest or 0)
+        if log.key.topic_id in self._erased_topic_ids():
+            self._unassigned[log.key] = _ANY_EPOCH
         self.queue(log.key)
 
     def try_again(self) -> None:
@@ -286,9 +290,25 @@ class Reconciler:
         log = self._context.directory.logs.get(key)
         if log is None:
             self._unassigned.pop(key, None)
-        elif key[0] in self._erased_topic_ids() or self._is_deleted(key) or self._has_moved(key):
+        elif self._is_deleted(key) or self._has_moved(key):
             await self._delete_unassigned(key)
+        elif key[0] in self._erased_topic_ids():
+            await self._align_erased(log)
         elif key not in self._unassigned:
+            self._former.compare(log)
+
+    async def _align_erased(self, log: Log) -> None:
+        """An erasure waits until a former replica is gone. It has scanned only the leader's log, so
+        a log with other records becomes a *.damaged folder."""
+        key = log.key
+        if key.topic_id not in self.image.topics:  # The erasure has found it among deleted topics.
+            await self._delete_unassigned(key)
+        elif self._former.is_kept(log) or self.image.partition(*key) is None:
+            directory = self._context.directory
+            await run_job(self._upkeep, partial(directory.set_aside_log, *key, damaged=True))
+            self._unassigned.pop(key, None)
+            _log.warning("log of a former replica renamed to *.damaged", **self._log_fields(key))
+        elif self._unassigned.get(key) != _ANY_EPOCH:
             self._former.compare(log)
 
     def _is_deleted(self, key: _Key) -> bool:

@@ -125,6 +125,8 @@ def _disk_facts(image: Image, response: GetBrokerUsageResponse) -> DiskFacts:
         sealing_obstacle=disk.sealing_obstacle,
         sealing_lag=_lag_facts(image, disk.sealing_lag) if disk.HasField("sealing_lag") else None,
         limit_has_deleted=disk.limit_has_deleted,
+        damaged_folders=sorted(disk.damaged_folders),
+        damaged_bytes=sum(disk.damaged_folders.values()),
     )
 
 

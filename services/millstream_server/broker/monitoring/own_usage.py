@@ -66,6 +66,7 @@ class OwnUsage:
                 traffic=self._traffic.recent(context.clock.monotonic_ms()).total(),
                 history=self._traffic.samples,
             )
+        await run_job(context.reads, context.directory.measure_damaged)
         return pb.GetBrokerUsageResponse(
             usage=usage,
             disk=self._monitor.report(),

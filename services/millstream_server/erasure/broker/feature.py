@@ -55,6 +55,7 @@ class BrokerErasure:
             log=log,
             evaluation=evaluation,
             schema_versions=search.context.versions,
+            search_workers=search.workers,
             rewriter=sealing.rewriter,
             thread=thread,
             conversion_workers=conversion_workers,

@@ -26,7 +26,12 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.resources.runs import measure
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED
-from millstream_server.erasure.broker.places import backup_listing, set_aside_listings
+from millstream_server.erasure.broker.places import (
+    OpenBackup,
+    backup_listing,
+    continuous_backup,
+    set_aside_listings,
+)
 from millstream_server.erasure.planning.scanned_offsets import (
     aborted_offsets,
     intersections,
@@ -217,12 +222,20 @@ class MatchFinder:
             )
 
     async def in_backup(
-        self, key: LogKey, topic: str, wanted: WantedRecords, end_offset: int
+        self,
+        key: LogKey,
+        topic: str,
+        wanted: WantedRecords,
+        end_offset: int,
+        opened: OpenBackup | None = None,
     ) -> AsyncIterator[FoundMatches]:
-        """Scan the records below an offset in the continuous backup. The topic may be deleted."""
+        """Scan the records below an offset in a backup, by default in the continuous one. The topic
+        may be deleted."""
         scans = _PartitionScans(key, topic, wanted)
         with scans.reporting():
-            if end_offset == 0 or (backup := await backup_listing(self._replicas, key)) is None:
+            if end_offset == 0 or not (opened := opened or await continuous_backup(self._replicas)):
+                return
+            if (backup := await backup_listing(self._replicas.context, opened, key)) is None:
                 return
             listing, config = backup
             offsets = range(listing.offsets.start, end_offset)

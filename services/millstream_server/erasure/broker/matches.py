@@ -1,8 +1,9 @@
 """Collects all matches of an erasure's query in one partition."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 
+from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
@@ -10,10 +11,14 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.erasures.wire import encode_records
 from millstream_server.erasure.broker.finding import FoundMatches, MatchFinder, WantedRecords
-from millstream_server.erasure.broker.places import has_unscanned_backup
+from millstream_server.erasure.broker.places import OpenBackup, has_unscanned_backup
 from millstream_server.erasure.broker.split_lines import SplitLineFinder
 from millstream_server.erasure.planning.samples import SAMPLES_MAX, shortened
-from millstream_server.erasure.planning.scanned_offsets import divide_set_aside, unscanned_offsets
+from millstream_server.erasure.planning.scanned_offsets import (
+    divide_set_aside,
+    intersections,
+    unscanned_offsets,
+)
 from millstream_server.logs.parsers.topic_parsers import parsers_for
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.language.erasure_query import erasure_filter
@@ -46,51 +51,94 @@ def check_run_count(count: int) -> None:
         )
 
 
-async def find_matches(
-    replicas: Replicas, workers: Workers, request: pb.FindMatchesRequest
-) -> pb.FindMatchesResponse:
-    """Serve `FindMatches`. The log precedes the backup, so that a trim hides no record."""
-    finder = MatchFinder(replicas, workers)
-    key = LogKey(request.topic_id, request.partition)
-    asked = request.wanted
-    (topic,) = request.wanted.topics
-    image = await replicas.context.cluster.read_barrier()
-    positions, query = erasure_filter(asked.query)
-    wanted = WantedRecords(
-        query,
-        asked.since_ms if asked.HasField("since_ms") else None,
-        asked.until_ms if asked.HasField("until_ms") else None,
-        SAMPLES_MAX,
-        asked.anywhere,
-        offsets=None if positions is everywhere else positions(topic, request.partition),
-        parsers=parsers_for(image, topic, replicas.context.config.log_topics),
-    )
-    response = pb.FindMatchesResponse()
-    runs: list[ErasedRun] = []
-    further: list[ErasedRun] = []
-    set_aside: list[ErasedRun] = []
-    unreadable = UnreadableTally()
-    schemas: set[SchemaUse] = set()
+class _Matches:
+    """Collects the scans of one partition into a response."""
+
+    def __init__(
+        self, replicas: Replicas, workers: Workers, image: Image, request: pb.FindMatchesRequest
+    ) -> None:
+        self._workers = workers
+        self.key = LogKey(request.topic_id, request.partition)
+        asked = request.wanted
+        (self.topic,) = asked.topics
+        positions, query = erasure_filter(asked.query)
+        self.wanted = WantedRecords(
+            query,
+            asked.since_ms if asked.HasField("since_ms") else None,
+            asked.until_ms if asked.HasField("until_ms") else None,
+            SAMPLES_MAX,
+            asked.anywhere,
+            offsets=None if positions is everywhere else positions(self.topic, request.partition),
+            parsers=parsers_for(image, self.topic, replicas.context.config.log_topics),
+        )
+        self.response = pb.FindMatchesResponse()
+        self._further: list[ErasedRun] = []
+        self._unreadable = UnreadableTally()
+        self._schemas: set[SchemaUse] = set()
 
     async def collect(
-        scans: AsyncIterator[FoundMatches], matched: list[ErasedRun] = runs
+        self, scans: AsyncIterator[FoundMatches], matched: list[ErasedRun]
     ) -> list[range]:
+        """Add the matches to ``matched``, and return the offsets of the scanned backup entries."""
         covered = []
         async for found in scans:
             if found.covered:
                 covered.append(found.covered)
             if found.unreadable is not None:
-                unreadable.add(topic, key.partition, found.unreadable)
-            schemas.update(schemas_in(found.used_schemas))
+                self._unreadable.add(self.topic, self.key.partition, found.unreadable)
+            self._schemas.update(schemas_in(found.used_schemas))
             matched.extend(found.ranges)
             check_run_count(len(matched))
-            if len(further) < RUNS_MAX:  # No erasure could hold more.
-                further.extend(found.further)
-            response.samples.extend(
-                map(shortened, found.samples[: SAMPLES_MAX - len(response.samples)])
-            )
+            if len(self._further) < RUNS_MAX:  # No erasure could hold more.
+                self._further.extend(found.further)
+            samples = self.response.samples
+            samples.extend(map(shortened, found.samples[: SAMPLES_MAX - len(samples)]))
         return covered
 
+    async def collect_split_lines(
+        self, scan: Callable[[WantedRecords], AsyncIterator[FoundMatches]], matched: list[ErasedRun]
+    ) -> None:
+        """Add the pieces of the matching split lines to ``matched``."""
+        response = self.response
+        lines = await SplitLineFinder(scan, self._workers, self.topic, self.wanted).find()
+        matched += lines.ranges
+        self._further += lines.further
+        response.doubtful_offsets.extend(lines.doubtful_offsets)
+        response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
+
+    def finish(
+        self, partitions: dict[PartitionId, ErasedOffsets], unscanned: Sequence[range], epoch: int
+    ) -> pb.FindMatchesResponse:
+        """Return the response. This is too slow for the event loop."""
+        response = self.response
+        response.records.CopyFrom(encode_records(partitions))
+        response.further_record_count = ErasedOffsets(self._further).count
+        response.used_schemas.extend(used_schemas(self._schemas))
+        response.unreadable_count = self._unreadable.count
+        response.first_unreadable = self._unreadable.first
+        for offsets in unscanned:
+            response.records.unscanned.add(
+                topic_id=self.key.topic_id,
+                partition=self.key.partition,
+                start_offset=offsets.start,
+                end_offset=offsets.stop,
+                last_epoch=epoch,
+            )
+        return response
+
+
+async def find_matches(
+    replicas: Replicas, workers: Workers, request: pb.FindMatchesRequest
+) -> pb.FindMatchesResponse:
+    """Serve `FindMatches`. The log precedes the backup, so that a trim hides no record."""
+    finder = MatchFinder(replicas, workers)
+    image = await replicas.context.cluster.read_barrier()
+    matches = _Matches(replicas, workers, image, request)
+    key = matches.key
+    topic = matches.topic
+    wanted = matches.wanted
+    runs: list[ErasedRun] = []
+    set_aside: list[ErasedRun] = []
     replica = None
     start_offset = _OFFSET_MAX
     epoch = _EPOCH_MAX
@@ -103,18 +151,13 @@ async def find_matches(
         replica = replicas.find(*key)
         replica.state.check_successors_reconciled(newest)
         replica.state.check_high_watermark_current()
-        await collect(finder.in_log(replica, wanted))
+        await matches.collect(finder.in_log(replica, wanted), runs)
         start_offset = replica.log.start_offset
         epoch = replica.state.leader_epoch
-        in_set_aside = partial(finder.in_set_aside, replica)
-        await collect(in_set_aside(wanted), set_aside)
-        lines = await SplitLineFinder(in_set_aside, workers, topic, wanted).find()
-        set_aside += lines.ranges
-        further += lines.further
-        response.doubtful_offsets.extend(lines.doubtful_offsets)
-        response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
-        await _add_unscanned_copies(replicas, replica, response)
-    covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
+        await matches.collect(finder.in_set_aside(replica, wanted), set_aside)
+        await matches.collect_split_lines(partial(finder.in_set_aside, replica), set_aside)
+        await _add_unscanned_copies(replicas, replica, matches.response)
+    covered = await matches.collect(finder.in_backup(key, topic, wanted, start_offset), runs)
 
     async def scan_again(wanted: WantedRecords) -> AsyncIterator[FoundMatches]:
         if replica is not None:
@@ -124,34 +167,48 @@ async def find_matches(
         async for found in finder.in_backup(key, topic, wanted, end_offset):
             yield found
 
-    lines = await SplitLineFinder(scan_again, workers, topic, wanted).find()
-    response.doubtful_offsets.extend(lines.doubtful_offsets)
-    response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
+    await matches.collect_split_lines(scan_again, runs)
 
-    def summarize() -> None:
-        own = ErasedOffsets(runs + lines.ranges)
+    def summarize() -> pb.FindMatchesResponse:
+        own = ErasedOffsets(runs)
         partitions: dict[PartitionId, ErasedOffsets] = {key: own}
         if replica is not None and set_aside:
             log = replica.log
             offsets = range(log.start_offset, log.end_offset)
             shared, apart = divide_set_aside(set_aside, offsets, log.epochs.epoch_of, own, epoch)
             partitions = {key: own | shared, set_aside_id(*key): apart}
-        response.records.CopyFrom(encode_records(partitions))
-        response.further_record_count = ErasedOffsets(further + lines.further).count
+        deleted = [range(start_offset)] if wanted.offsets is None else wanted.offsets
+        unscanned = unscanned_offsets(intersections(range(start_offset), deleted), covered)
+        return matches.finish(partitions, unscanned, epoch)
 
-    await run_job(replicas.context.reads, summarize)
-    response.used_schemas.extend(used_schemas(schemas))
-    response.unreadable_count = unreadable.count
-    response.first_unreadable = unreadable.first
-    for offsets in unscanned_offsets(covered, start_offset):
-        response.records.unscanned.add(
-            topic_id=key.topic_id,
-            partition=key.partition,
-            start_offset=offsets.start,
-            end_offset=offsets.stop,
-            last_epoch=epoch,
-        )
-    return response
+    return await run_job(replicas.context.reads, summarize)
+
+
+async def find_deleted_matches(
+    replicas: Replicas,
+    workers: Workers,
+    request: pb.FindMatchesRequest,
+    backup: OpenBackup,
+    deleted: Sequence[range],
+) -> pb.FindMatchesResponse:
+    """Scan a backup for some ascending offsets that have left the log. The response lists those
+    that the backup lacks as unscanned. Raises ServiceError."""
+    matches = _Matches(replicas, workers, replicas.context.cluster.image, request)
+    matches.wanted = matches.wanted._replace(offsets=deleted)
+    finder = MatchFinder(replicas, workers)
+
+    def scan(wanted: WantedRecords) -> AsyncIterator[FoundMatches]:
+        return finder.in_backup(matches.key, matches.topic, wanted, deleted[-1].stop, backup)
+
+    runs: list[ErasedRun] = []
+    covered = await matches.collect(scan(matches.wanted), runs)
+    await matches.collect_split_lines(scan, runs)
+
+    def summarize() -> pb.FindMatchesResponse:
+        unscanned = unscanned_offsets(deleted, covered)
+        return matches.finish({matches.key: ErasedOffsets(runs)}, unscanned, _EPOCH_MAX)
+
+    return await run_job(replicas.context.reads, summarize)
 
 
 async def _add_unscanned_copies(

@@ -118,10 +118,13 @@ class PassRunner:
         broker = self._broker
         number = erasure.number
         current = self._passes[erasure.number]
-        # A former replica must reach the trash, where ``ReplicaWiper.finish`` finds it.
+        # A former replica must reach the trash, which ``ReplicaWiper.finish`` empties, or become a
+        # *.damaged folder, which plans report.
         open_logs = [log.key for log in broker.directory.all_logs()]
         if has_former_replica(erasure, self._context.image, broker.node_id, open_logs):
-            raise _waiting("a former replica is being deleted")
+            raise _waiting(
+                "a former replica waits for its partition to have a leader and enough replicas"
+            )
         await self.wiper.finish(list(erasure.topic_ids))
         report = metadata_pb.ErasureReport(
             number=number, node_id=broker.node_id, pass_number=current.number, found=current.found

@@ -14,6 +14,7 @@ from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.planned_erasure import PlannedErasure
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.schema_versions.checks import SchemaVersionChecks
+from millstream_server.search.workers import Workers
 
 _PLANS_MAX = 16
 _SCANS_MAX = 4
@@ -30,6 +31,7 @@ class PendingPlans:
         ledger: ErasureLedger,
         follow_ups: AlertFollowUps,
         schema_versions: SchemaVersionChecks,
+        workers: Workers,
     ) -> None:
         self._context = context
         self._ledger = ledger
@@ -38,12 +40,13 @@ class PendingPlans:
         self._scans = asyncio.Semaphore(_SCANS_MAX)
         self._follow_ups = follow_ups
         self._schema_versions = schema_versions
+        self._workers = workers
 
     async def create(
         self, request: pb.PlanErasureRequest, caller: Caller
     ) -> AsyncGenerator[pb.PlanErasureResponse]:
         """Serve `PlanErasure`."""
-        plan = PlannedErasure(self._context, self._ledger, request)
+        plan = PlannedErasure(self._context, self._workers, request)
         scan = asyncio.create_task(self._scan(plan, caller))
         try:
             while not scan.done():

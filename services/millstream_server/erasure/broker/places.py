@@ -1,19 +1,26 @@
-"""Lists the records that the archive's store has outside of a partition's log."""
+"""Lists the records that the archive and the backups have outside of a partition's log."""
 
 from collections.abc import AsyncIterator
+from typing import NamedTuple
 
 from millstream_metadata.image_codec import decode_image
 from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
 from millstream_server.archive.backup_objects.manifest import decode_manifest
 from millstream_server.archive.backup_objects.point import BackupPoint, backups_by_key
-from millstream_server.archive.backup_objects.points import published_names, read_point
+from millstream_server.archive.backup_objects.points import (
+    newest_point,
+    published_names,
+    read_point,
+)
 from millstream_server.archive.broker.feature import binding_of
 from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.reads import remote_reads
+from millstream_server.archive.broker.reading.watched_store import WatchedStore
 from millstream_server.archive.broker.writing.set_aside import has_entries
 from millstream_server.archive.manifests.format import decode_page, ref_of
-from millstream_server.archive.manifests.names import PartitionFolder, root_of
+from millstream_server.archive.manifests.names import PartitionFolder, cluster_folder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.divergence import has_lost_records, unrecorded_names
 from millstream_server.backup.source import CapturedLogState
@@ -25,11 +32,18 @@ from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
 
-async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[EntryListing, LogConfig] | None:
-    """Return a partition of the continuous backup with its timestamp type, or None if the backup
-    lacks it. Raises StoreError and StorageError."""
+class OpenBackup(NamedTuple):
+    """A point of the continuous backup or of a separate one."""
+
+    store: WatchedStore
+    root: str
+    point: BackupPoint
+
+
+async def continuous_backup(replicas: Replicas) -> OpenBackup | None:
+    """Return the committed point, if there is one. Raises StoreError and StorageError."""
     context = replicas.context
-    image = replicas.context.cluster.image
+    image = context.cluster.image
     commit = image.backups.commit
     if commit is None:
         return None
@@ -38,6 +52,23 @@ async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[EntryListing,
     store = remote_reads(replicas).access.sources.store(context.archiving.url)
     root = root_of(image)
     point = await store.wait(read_point(store.objects, root, ref_of(commit.point)))
+    return OpenBackup(store, root, point)
+
+
+async def separate_backup(replicas: Replicas, known: BackupDestination) -> OpenBackup | None:
+    """Return the newest point at a URL, if there is one. Raises StoreError and StorageError."""
+    store = remote_reads(replicas).access.sources.store(known.url)
+    root = f"{cluster_folder(replicas.context.cluster.image.cluster_id)}/{known.backup_id}"
+    point = await store.wait(newest_point(store.objects, root))
+    return None if point is None else OpenBackup(store, root, point)
+
+
+async def backup_listing(
+    context: BrokerContext, opened: OpenBackup, key: LogKey
+) -> tuple[EntryListing, LogConfig] | None:
+    """Return a partition of a backup with its timestamp type, or None if the backup lacks it.
+    Raises StoreError."""
+    store, root, point = opened
     for topic in (topic for topic in point.topics if topic.topic_id == key.topic_id.hex()):
         for backup in (each for each in topic.partitions if each.partition == key.partition):
             folder = topic.folder(root, key.partition)

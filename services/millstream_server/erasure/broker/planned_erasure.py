@@ -11,20 +11,24 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
 from millstream_server.broker.forwarding.queue_listing import list_queues
 from millstream_server.cluster.erasures.wire import run_count
+from millstream_server.cluster.topic_scope import names_topic
 from millstream_server.erasure.broker.alert_copies import find_alert_copies
 from millstream_server.erasure.broker.context import ErasureContext
-from millstream_server.erasure.broker.ledger import ErasureLedger
+from millstream_server.erasure.broker.deleted_records import DeletedRecords
 from millstream_server.erasure.broker.matches import check_run_count
 from millstream_server.erasure.broker.places import committed_point, unrecorded_backup_url
 from millstream_server.erasure.planning.dead_letters import find_dead_letter_topics
 from millstream_server.erasure.planning.plans import (
     add_matches,
-    backup_warnings,
+    add_places,
     check_request,
+    checks_fields,
+    damaged_folder_warnings,
+    further_record_warnings,
     long_line_warnings,
+    named_deleted_topics,
     unreadable_warnings,
-    unscanned_topics,
-    without_dropped,
+    unrecorded_backup_warnings,
 )
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.runtime.rpc.access import Access
@@ -33,6 +37,7 @@ from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.schema_versions.checks import SchemaVersionChecks
+from millstream_server.search.workers import Workers
 
 _CONCURRENT_SCANS = 4
 _LIST_RETRY_S = 0.5
@@ -44,17 +49,18 @@ class PlannedErasure:
     """The query of an erasure and its matches. A plan exists only in one broker's memory."""
 
     def __init__(
-        self, context: ErasureContext, ledger: ErasureLedger, wanted: pb.PlanErasureRequest
+        self, context: ErasureContext, workers: Workers, wanted: pb.PlanErasureRequest
     ) -> None:
         """Raises ServiceError if the request is invalid."""
         self._context = context
-        self._ledger = ledger
+        self._deleted = DeletedRecords(context.replicas, workers, self._add)
         #: After ``scan``, its topics are the names of the targets.
         self.wanted = wanted
         self.summary = pb.ErasurePlan(
             plan_id=context.random.randbytes(16),
             warnings=check_request(wanted),
             further_record_count=0,
+            includes_dead_letters=True,
         )
         #: The matches in the alert topics.
         self.alert_copies = broker_pb.FindAlertCopiesResponse()
@@ -83,15 +89,20 @@ class PlannedErasure:
                     tasks.create_task(self._scan_each(remaining))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        unscanned = without_dropped(self.records, await self._earlier_unscanned())
-        self.summary.unscanned_topics.extend(
-            unscanned_topics(unscanned, targets, entries, context.image)
-        )
-        self.summary.warnings.extend(unreadable_warnings(self._unreadable))
-        self.summary.warnings.extend(long_line_warnings(self._doubtful_lines))
+        await self._deleted.scan(self.topic_ids)
+        summary = self.summary
+        summary.unscanned_topics.extend(named_deleted_topics(targets, entries, context.image))
+        summary.warnings.extend(self._deleted.warnings)
+        add_places(summary, self._deleted.places)
+        add_places(summary, further_record_warnings(summary.further_record_count))
+        if checks_fields(self.wanted.query):
+            add_places(summary, unreadable_warnings(self._unreadable))
+        else:
+            summary.warnings.extend(unreadable_warnings(self._unreadable))
+        add_places(summary, long_line_warnings(self._doubtful_lines))
         await self._find_other_copies()
         unrecorded_url = await unrecorded_backup_url(context.replicas.context)
-        self.summary.warnings.extend(backup_warnings(self.summary, context.image, unrecorded_url))
+        add_places(summary, unrecorded_backup_warnings(unrecorded_url))
 
     async def check_schema_versions(self, checks: SchemaVersionChecks) -> None:
         """After ``scan``, warn if the query misreads some schema versions. Raises ServiceError."""
@@ -108,7 +119,7 @@ class PlannedErasure:
         candidates = await self._candidates()
         log_topics = context.replicas.context.config.log_topics
         entries = self.wanted.topics
-        targets, warnings = select_targets(entries, candidates, context.image, log_topics, access)
+        targets, _ = select_targets(entries, candidates, context.image, log_topics, access)
         dead_letters = find_dead_letter_topics(
             {target.name for target in targets},
             {each.name for each in candidates},
@@ -117,15 +128,16 @@ class PlannedErasure:
             access,
         )
         if self.wanted.include_dead_letters:
-            dead_letters.check_erasable(access)
-            targets, warnings = select_targets(
-                entries, candidates, context.image, log_topics, access, also=dead_letters.names
+            dead_letters.check_erasable()
+        targets, skipped = select_targets(
+            entries, candidates, context.image, log_topics, access, also=dead_letters.names
+        )
+        self.summary.omitted_dead_letter_topics.extend(dead_letters.omitted)
+        add_places(self.summary, [*skipped, *dead_letters.remaining_places()])
+        if access.enforced and not all(map(names_topic, entries)):
+            self.summary.warnings.append(
+                "a pattern selects only the topics that you may both read and delete"
             )
-            self.summary.includes_dead_letters = True
-        else:
-            warnings += dead_letters.warnings()
-            self.summary.omitted_dead_letter_topics.extend(dead_letters.names)
-        self.summary.warnings.extend(warnings)
         return targets
 
     async def _list_queues(self) -> ListQueuesResponse:
@@ -138,14 +150,6 @@ class PlannedErasure:
             if not listing.problems or broker.clock.monotonic_ms() >= deadline_ms:
                 return listing
             await asyncio.sleep(_LIST_RETRY_S)
-
-    async def _earlier_unscanned(self) -> list[pb.UnscannedRange]:
-        topic_ids = {each.topic_id for each in self.records.unscanned}
-        ranges: list[pb.UnscannedRange] = []
-        for number, erasure in self._context.image.backups.erasures.items():
-            if not topic_ids.isdisjoint(erasure.topic_ids):
-                ranges += (await self._ledger.records(number)).unscanned
-        return ranges
 
     async def _candidates(self) -> list[TargetTopic]:
         broker = self._context.replicas.context
@@ -178,31 +182,37 @@ class PlannedErasure:
 
     async def _scan_each(self, remaining: Iterator[tuple[TargetTopic, int]]) -> None:
         for target, partition in remaining:
-            found = await self._scan_partition(target, partition)
-            self._run_count += run_count(found.records)
-            check_run_count(self._run_count)
-            self.records.MergeFrom(found.records)
-            add_matches(self.summary, target.name, found)
-            self._used_schemas[target.name] |= schemas_in(found.used_schemas)
-            if found.unreadable_count:
-                unreadable = found.unreadable_count, found.first_unreadable
-                self._unreadable[target.name, partition] = unreadable
-            self._doubtful_lines.update(
-                (target.name, partition, offset) for offset in found.doubtful_offsets
+            request = broker_pb.FindMatchesRequest(
+                wanted=self.wanted,
+                topic_id=target.topic_id,
+                partition=partition,
+                is_deleted=target.is_deleted,
             )
+            request.wanted.topics[:] = [target.name]
+            self._add(request, await self._scan_partition(target, request))
             self.progress.partitions_done += 1
 
+    def _add(
+        self, request: broker_pb.FindMatchesRequest, found: broker_pb.FindMatchesResponse
+    ) -> None:
+        (topic,) = request.wanted.topics
+        partition = request.partition
+        self._deleted.take(request, found)
+        self._run_count += run_count(found.records)
+        check_run_count(self._run_count)
+        self.records.MergeFrom(found.records)
+        add_matches(self.summary, topic, found)
+        self._used_schemas[topic] |= schemas_in(found.used_schemas)
+        if found.unreadable_count:
+            count, first = self._unreadable.get((topic, partition), (0, found.first_unreadable))
+            self._unreadable[topic, partition] = count + found.unreadable_count, first
+        self._doubtful_lines.update((topic, partition, offset) for offset in found.doubtful_offsets)
+
     async def _scan_partition(
-        self, target: TargetTopic, partition: int
+        self, target: TargetTopic, request: broker_pb.FindMatchesRequest
     ) -> broker_pb.FindMatchesResponse:
         context = self._context
-        request = broker_pb.FindMatchesRequest(
-            wanted=self.wanted,
-            topic_id=target.topic_id,
-            partition=partition,
-            is_deleted=target.is_deleted,
-        )
-        request.wanted.topics[:] = [target.name]
+        partition = request.partition
         try:
             found: broker_pb.FindMatchesResponse = await (
                 context.serve("FindMatches", request)
@@ -221,12 +231,9 @@ class PlannedErasure:
         brokers = await self._context.describe_brokers(self.topic_ids)
         for node_id, broker in brokers.items():
             if broker is None:
-                summary.warnings.append(
-                    f"broker {node_id} is down; when it returns, it erases the records and deletes "
-                    "any set-aside folders of these topics"
-                )
-            for path in broker.set_aside_folders if broker else ():
-                summary.set_aside_folders.add(node_id=node_id, path=path)
+                summary.warnings.append(f"broker {node_id} is down, and erases when it returns")
+            else:
+                add_places(summary, damaged_folder_warnings(node_id, broker))
         request = broker_pb.FindAlertCopiesRequest(wanted=self.wanted)
         self.alert_copies = copies = await find_alert_copies(self._context, request)
         summary.alert_count = copies.count

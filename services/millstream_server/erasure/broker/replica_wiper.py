@@ -21,6 +21,7 @@ from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.storage.leftovers import remove_unused_files, set_aside_folders
 from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.log.segments import DELETED_SUFFIX
 from millstream_server.storage.model.erased_offsets import NO_OFFSETS, ErasedOffsets
 from millstream_server.storage.model.errors import (
     DiskFullError,
@@ -149,16 +150,17 @@ class ReplicaWiper:
         return is_found
 
     async def set_aside_folders(self, topic_ids: Collection[bytes]) -> list[str]:
-        """Return the folders that repairs have kept for an operator. ``finish`` removes them."""
+        """Return the folders that repairs have kept for an operator, which no erasure changes."""
         with _as_service_error():
-            find = partial(set_aside_folders, self._directory, topic_ids, (DAMAGED_SUFFIX,))
+            find = partial(set_aside_folders, self._directory, topic_ids, DAMAGED_SUFFIX)
             return await run_job(self._thread, find)
 
     async def finish(self, topic_ids: Collection[bytes]) -> None:
-        """Remove the corrupt and the deleted logs of some topics, and empty the caches."""
+        """Remove the deleted logs of some topics, and empty the caches."""
         directory = self._directory
         with _as_service_error():
-            folders = await run_job(self._thread, partial(set_aside_folders, directory, topic_ids))
+            find = partial(set_aside_folders, directory, topic_ids, DELETED_SUFFIX)
+            folders = await run_job(self._thread, find)
             directory.trash.take_now(folders)
             await self._until_removed(folders, directory.path)
             await self._drop_block_cache()

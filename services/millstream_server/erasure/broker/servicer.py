@@ -120,6 +120,7 @@ class ErasureServicer:
             follow_ups=self._parts.follow_ups.numbers,
             missed_follow_ups=sorted(self._parts.follow_ups.missed),
             erases_set_aside_records=True,
+            keeps_set_aside_folders=True,
         )
 
 

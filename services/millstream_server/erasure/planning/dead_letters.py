@@ -16,47 +16,40 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
 from millstream_server.runtime.text.code_spans import as_code
 
-_HIDDEN = "a topic that you may not describe"
+_NEEDED = (Operation.DESCRIBE, Operation.READ, Operation.DELETE)
 
 
 class DeadLetterTopics(NamedTuple):
-    """The dead-letter topics that an erasure has not selected."""
+    """The dead-letter topics of an erasure's topics."""
 
-    #: The names, in which ``HIDDEN_TOPIC`` replaces those that the caller may not describe.
+    #: Those that the caller may read and delete.
     names: Sequence[str]
+    #: The others. ``HIDDEN_TOPIC`` replaces those that the caller may not describe.
+    omitted: Sequence[str]
     #: Why further topics may be missing.
     problems: Sequence[str]
 
-    def warnings(self) -> list[str]:
-        """Return the warnings for a plan that omits these topics."""
-        warnings = [
-            f"topic {as_code(name)} is not selected, but may have copies of the records as dead "
-            "letters; add --dead-letters to erase from it too"
-            for name in self.names
-            if name != HIDDEN_TOPIC
+    def remaining_places(self) -> list[str]:
+        """Return a sentence about each place where dead letters are not scanned."""
+        places = [
+            f"records may have been copied as dead letters to {_described(name)}; erasing these "
+            "needs the permissions to read and delete that topic"
+            for name in self.omitted
         ]
-        if HIDDEN_TOPIC in self.names:
-            warnings.append(
-                f"records may have been copied as dead letters to {_HIDDEN}; ask an "
-                "administrator to repeat the erasure with --dead-letters"
-            )
         if self.problems:
-            warnings.append(f"{self._incompleteness()}; erase again later with --dead-letters")
-        return warnings
+            places.append(f"{self._incompleteness()}; erase again later")
+        return places
 
-    def check_erasable(self, access: Access) -> None:
+    def check_erasable(self) -> None:
         """Raise ServiceError unless the caller can erase from all dead-letter topics."""
         if self.problems:
             raise ServiceError(Reason.UNAVAILABLE, f"{self._incompleteness()}; nothing was erased")
-        for name in self.names:
-            needed = (Operation.READ, Operation.DELETE)
-            if name == HIDDEN_TOPIC or not all(access.permits(TOPIC, name, one) for one in needed):
-                topic = _HIDDEN if name == HIDDEN_TOPIC else f"topic {name}"
-                raise ServiceError(
-                    Reason.PERMISSION_DENIED,
-                    f"erasing the dead letters needs the permissions to read and delete {topic}; "
-                    "nothing was erased",
-                )
+        if self.omitted:
+            raise ServiceError(
+                Reason.PERMISSION_DENIED,
+                "erasing the dead letters needs the permissions to read and delete "
+                f"{_described(self.omitted[0])}; nothing was erased",
+            )
 
     def _incompleteness(self) -> str:
         return f"not all dead-letter topics are known: {', and '.join(self.problems)}"
@@ -82,11 +75,17 @@ def find_dead_letter_topics(
         found = destinations[pending.pop()] - reached
         reached |= found
         pending += found
-    names = {
+    further = (reached & known) - selected
+    names = {name for name in further if all(access.permits(TOPIC, name, one) for one in _NEEDED)}
+    omitted = {
         name if access.permits(TOPIC, name, Operation.DESCRIBE) else HIDDEN_TOPIC
-        for name in (reached & known) - selected
+        for name in further - names
     }
-    return DeadLetterTopics(sorted(names), listing.problems)
+    return DeadLetterTopics(sorted(names), sorted(omitted), listing.problems)
+
+
+def _described(name: str) -> str:
+    return "a topic that you may not describe" if name == HIDDEN_TOPIC else f"topic {as_code(name)}"
 
 
 def _destinations_by_source(queues: Iterable[Queue], known: Set[str]) -> defaultdict[str, set[str]]:

@@ -1,17 +1,20 @@
 """Checks the request for an erasure, and sums up the scans of its partitions."""
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from operator import attrgetter
 
 from millstream.shared.query_quotes import query_hint
+from millstream.shared.wording import counted
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
+from millstream_protocol.v1.broker_erasure_service_pb2 import (
+    DescribeErasingResponse,
+    FindMatchesResponse,
+)
 from millstream_server.cluster.erasures.wire import record_count
 from millstream_server.erasure.planning.samples import SAMPLES_MAX
 from millstream_server.erasure.planning.selection import TargetTopic
+from millstream_server.logs.fields.extraction.names import TOPIC
 from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.language.erasure_query import erasure_filter, has_vacuous_term
 from millstream_server.search.language.parser import (
@@ -22,9 +25,9 @@ from millstream_server.search.language.parser import (
     parse_query,
 )
 from millstream_server.search.terms.mentions import Mentions
+from millstream_server.search.terms.operators import leaves_of
+from millstream_server.search.terms.secrets import HasSecret
 from millstream_server.search.terms.trace_ids import LITERAL_ID_WARNING
-from millstream_server.storage.model.erased_offsets import PartitionId
-from millstream_server.storage.model.offset_ranges import OffsetRange
 
 
 def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
@@ -71,16 +74,33 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
     return warnings
 
 
+def checks_fields(query: str) -> bool:
+    """Return True if a valid query has a condition that the bytes of a record cannot decide."""
+    term = parse_query(erasure_filter(query).rest, Mentions.EVERYWHERE)
+    assert term is not None
+    leaves = (leaf for leaf in leaves_of(term) if not isinstance(leaf, HasSecret))
+    return any(each.field.name != TOPIC for leaf in leaves for each in leaf.conditions())
+
+
+def add_places(summary: pb.ErasurePlan, places: Iterable[str]) -> None:
+    """Report places that may have matches, and that the erasure leaves unchanged."""
+    for place in places:
+        if place not in summary.remaining_places:
+            summary.remaining_places.append(place)
+            summary.warnings.append(place)
+
+
 def add_matches(summary: pb.ErasurePlan, topic: str, found: FindMatchesResponse) -> None:
     """Add a partition's matches to a plan."""
     summary.further_record_count += found.further_record_count
     summary.record_counts[topic] += record_count(found.records)
     summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
-    summary.warnings.extend(
+    lists = (
         f"the set-aside objects that {url} lists cannot be scanned, and may have the text; delete "
         "that list and erase again, which deletes the objects"
         for url in found.unscanned_lists
     )
+    add_places(summary, lists)
     summary.set_aside_folders.extend(found.abandoned_objects)
     lost = (
         f"the continuous backup has records that a log of {as_code(topic)} has lost, which are not "
@@ -88,8 +108,8 @@ def add_matches(summary: pb.ErasurePlan, topic: str, found: FindMatchesResponse)
         "NAME` if you need them, discard them with `millstream backup --force`, and erase from "
         "NAME too"
     )
-    if found.has_lost_records and lost not in summary.warnings:
-        summary.warnings.append(lost)
+    if found.has_lost_records:
+        add_places(summary, [lost])
 
 
 def unreadable_warnings(found: Mapping[tuple[str, int], tuple[int, str]]) -> list[str]:
@@ -121,57 +141,48 @@ def long_line_warnings(lines: Collection[tuple[str, int, int]]) -> list[str]:
     ]
 
 
-def backup_warnings(summary: pb.ErasurePlan, image: Image, unrecorded_url: str) -> list[str]:
-    """Name the backups that may have matches which the cluster lacks. If anything matches, the
-    erasure's status names the separate backups instead."""
-    warnings = []
-    if unrecorded_url:
-        warnings.append(
-            "the archive has a backup that this cluster has no record of, which is not scanned and "
-            f"may have the text; restore what you need from it, delete {unrecorded_url}, run "
-            "`millstream backup`, and erase again"
+def further_record_warnings(count: int) -> list[str]:
+    """Return a warning if the text is in names, where it matches only on request."""
+    if not count:
+        return []
+    return [
+        f"the text remains in {counted(count, 'further record')}, in the name of a field or "
+        "header; add --anywhere to erase those too"
+    ]
+
+
+def unrecorded_backup_warnings(url: str) -> list[str]:
+    """Return a warning if a rollback or a clone has left a backup at a URL in the archive."""
+    if not url:
+        return []
+    return [
+        "the archive has a backup that this cluster has no record of, which is not scanned and may "
+        f"have the text; restore what you need from it, delete {url}, run `millstream backup`, and "
+        "erase again"
+    ]
+
+
+def damaged_folder_warnings(node_id: int, broker: DescribeErasingResponse) -> list[str]:
+    """Name a broker's ``*.damaged`` folders. Raises ServiceError if it would delete them."""
+    if broker.set_aside_folders and not broker.keeps_set_aside_folders:
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            f"nothing was erased, because broker {node_id} runs release 0.7.0, which would delete "
+            f"{broker.set_aside_folders[0]} without a scan; upgrade it, or move that folder away",
         )
-    if not any(summary.record_counts.values()):
-        warnings += (
-            f"the separate backup {url} is not scanned, and after a rollback it may have records "
-            f"that the cluster lacks; `millstream backup {url}` checks this, and names the remedy"
-            for url in sorted(image.backups.destinations)
-        )
-    return warnings
+    return [
+        f"the folder {path} of broker {node_id} cannot be scanned, and may have the text; save any "
+        "missing records with `millstream log dump --records`, and delete it"
+        for path in broker.set_aside_folders
+    ]
 
 
-def without_dropped(
-    records: pb.ErasedRecords, earlier: Iterable[pb.UnscannedRange]
-) -> pb.ErasedRecords:
-    """Return the unscanned ranges that earlier erasures have not dropped completely. A deleted
-    offset is never written again, so leader epochs do not matter."""
-    dropped: defaultdict[PartitionId, list[OffsetRange]] = defaultdict(list)
-    for each in earlier:
-        dropped[each.topic_id, each.partition].append(
-            OffsetRange(each.start_offset, each.end_offset)
-        )
-    remaining = pb.ErasedRecords()
-    for each in records.unscanned:
-        offset = each.start_offset
-        for part in sorted(dropped[each.topic_id, each.partition], key=attrgetter("start")):
-            if part.start <= offset:
-                offset = max(offset, part.stop)
-        if offset < each.end_offset:
-            remaining.unscanned.append(each)
-    return remaining
-
-
-def unscanned_topics(
-    records: pb.ErasedRecords,
-    targets: Sequence[TargetTopic],
-    entries: Collection[str],
-    image: Image,
+def named_deleted_topics(
+    targets: Sequence[TargetTopic], entries: Collection[str], image: Image
 ) -> list[str]:
-    """Return the topics whose unscanned records are worth an erasure with no match. Without a
-    separate backup, these are only the deleted topics that the user named: their files may still be
-    on a disk."""
-    ids = {each.topic_id for each in records.unscanned}
-    names = {target.name for target in targets if target.topic_id in ids}
-    if not image.backups.destinations:
-        names = names.intersection(entries).difference(image.topic_ids)
-    return sorted(names)
+    """Return the topics that are worth an erasure with no match. These are the deleted topics that
+    the user has named, because their files may still await removal. A repeated command must not
+    begin another erasure, for which the separate backups would have to be updated again."""
+    erased = {each for erasure in image.backups.erasures.values() for each in erasure.topic_ids}
+    named = {each.name for each in targets if each.name in entries and each.topic_id not in erased}
+    return sorted(named - {each.name for each in targets if not each.is_deleted})

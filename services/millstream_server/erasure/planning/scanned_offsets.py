@@ -1,4 +1,4 @@
-"""Decides which offsets a scan reads, and which ones an erasure drops unseen.
+"""Decides which offsets a scan reads, and which ones it has not seen.
 
 Set-aside segments need care, because a rollback repeats offsets and leader epochs. Suppose that
 such a segment has a match at offset 50 in epoch 2, and that the log has an innocent record with the
@@ -42,10 +42,11 @@ def aborted_offsets(index: AbortedIndex, offsets: OffsetRange) -> list[OffsetRan
     return bridged(intersections(offsets, ranges))
 
 
-def unscanned_offsets(covered: Sequence[OffsetRange], start_offset: int) -> list[OffsetRange]:
-    """Return the offsets below the log start offset that no entry of the backup has covered.
-    ``covered`` is in ascending order."""
-    return uncovered(OffsetRange(0, start_offset), covered)
+def unscanned_offsets(
+    deleted: Iterable[OffsetRange], covered: Sequence[OffsetRange]
+) -> list[OffsetRange]:
+    """Return the deleted offsets that no entry of a backup has covered. Both are ascending."""
+    return [part for each in deleted for part in uncovered(each, intersections(each, covered))]
 
 
 def names_other_records(

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.cluster.topic_scope import Scope, names_topic
+from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
 from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -30,8 +30,8 @@ def select_targets(
     *,
     also: Container[str] = (),
 ) -> tuple[list[TargetTopic], list[str]]:
-    """Return the selected topics, and warnings about skipped ones. ``also`` names further topics,
-    whose permissions have been checked. Raises ServiceError."""
+    """Return the selected topics, and a sentence about each skipped one that may have matches.
+    ``also`` names further topics, whose permissions have been checked. Raises ServiceError."""
     scope = Scope(entries, log_topics, access)
     selected = [
         target
@@ -61,11 +61,9 @@ def select_targets(
                 f"topic {target.name} is being restored; erase its records once "
                 "`millstream restore status` shows that the restore is complete",
             )
-    if access.enforced and not all(map(names_topic, entries)):
-        warnings.append("a pattern selects only the topics that you may both read and delete")
     warnings += (
         f"topic {as_code(name)} is not selected, but a restore has copied records between it and a "
-        "selected topic; erase from it too"
+        "selected topic; erase from both in one command"
         for name in _relatives(candidates, selected, image)
         if access.permits(TOPIC, name, Operation.DESCRIBE)
     )

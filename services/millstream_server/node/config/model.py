@@ -459,9 +459,9 @@ class NodeConfig(BaseModel):
     log_retention_disk_bytes: int = _key(
         "log.retention.disk.bytes",
         -1,
-        "Limit for the total size of this broker's replicas. Above it, the oldest spans, and then "
-        "the oldest records of the largest log topics, are deleted from all replicas; -1: no "
-        "limit.",
+        "Limit for the total size of this broker's replicas and damaged folders. Above it, the "
+        "oldest spans, and then the oldest records of the largest log topics, are deleted from all "
+        "replicas; -1: no limit.",
     )
     log_retention_disk_percent: int = _key(
         "log.retention.disk.percent",

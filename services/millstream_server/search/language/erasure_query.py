@@ -1,8 +1,8 @@
 """The query of an erasure, which finds text in more places than a search does.
 
 A search for ``jdoe`` ignores ``file=/srv/jdoe/app.log``, or ``error`` would find every line of
-error.log. An erasure must leave no copy of its text, so it also looks inside such headers, and on
-request in keys and names. Text after ``NOT`` keeps the meaning that it has in a search. A wider
+error.log. An erasure must leave no copy of its text, so it also looks inside such headers and in
+keys, and on request in names. Text after ``NOT`` keeps the meaning that it has in a search. A wider
 reach therefore only adds matches: ``hunter2 NOT test`` must not spare a line of /test/app.log.
 Conditions on fields also see mentions after ``NOT``, where a search ignores them.
 
@@ -53,7 +53,9 @@ class Reach(IntEnum):
     """The places in which text is found. Each reach includes the ones before it."""
 
     SEARCH = 0
+    #: Also inside all headers, in keys and in stored bytes.
     HEADERS = 1
+    #: Also in the names of fields and headers.
     ANYWHERE = 2
     #: Stands for a term that matches with no reach.
     NOWHERE = 3
@@ -215,7 +217,7 @@ class _Readings:
         if any(leaf.conditions()):
             is_mentioned = limit >= Reach.HEADERS and self._is_mentioned(leaf)
             return Reach.HEADERS if is_mentioned else Reach.NOWHERE
-        if limit >= Reach.HEADERS and leaf.matches(self._headers):
+        if limit >= Reach.HEADERS and leaf.matches(self._headers_and_key):
             return Reach.HEADERS
         in_bytes = Reach.NOWHERE
         if limit >= Reach.HEADERS and self._original is not None:
@@ -246,8 +248,11 @@ class _Readings:
         return [ParsedLine(line.topic, None, value, ()) for value in values]
 
     @cached_property
-    def _headers(self) -> ParsedLine:
-        return _Texts(self._line.labels())
+    def _headers_and_key(self) -> ParsedLine:
+        """As in a value, the names in a JSON key do not count, or ``id`` would match every key."""
+        line = self._line
+        key_texts = ParsedLine(line.topic, None, line.key, ()).texts() if line.key else ()
+        return _Texts([*line.labels(), *key_texts])
 
     @cached_property
     def _anywhere(self) -> ParsedLine:
@@ -256,7 +261,7 @@ class _Readings:
         texts += (name for name, _ in line.headers if name not in RESERVED_HEADERS)
         if line.key:
             key = ParsedLine(line.topic, None, line.key, ())
-            texts += (key.text, *key.texts())
+            texts += (key.text, *spelled_keys(key))
         return _Texts(texts)
 
 

@@ -30,7 +30,7 @@ _KINDS_WITH_NAMED_FIELDS = (None, "hits", "counts", "signatures")
 
 @lru_cache(maxsize=1024)
 def needs_decoded_keys(wanted: ScanFilter) -> bool:
-    """True for an erasure that reads keys, and for a search that names a field of a key. Any other
+    """True for an erasure that needs the fields of keys, and for a search that names one. Any other
     search may be one of logs, in which ``key`` is also a common name of a pair."""
     names = _field_names(wanted)
     if any(name.startswith(KEY_PREFIX) for name in names):

@@ -18,6 +18,26 @@ def unused_path(files: Files, log_folder: str, suffix: str) -> str:
     return path
 
 
+def measure_damaged_folders(files: Files, log_directory: str) -> dict[str, int]:
+    """Return the size of each ``*.damaged`` folder, by path. Blocks, and raises OSError."""
+    sizes = {}
+    for name in files.list_directory(log_directory):
+        if name.endswith(DAMAGED_SUFFIX):
+            folder = f"{log_directory}/{name}"
+            sizes[folder] = 0
+            with suppress(OSError):  # An operator may be deleting the folder.
+                for inner in files.list_directory(folder):
+                    sizes[folder] += _size_of(files, f"{folder}/{inner}")
+    return sizes
+
+
+def _size_of(files: Files, path: str) -> int:
+    """The files of a corrupt log may be unreadable."""
+    with suppress(OSError), closing(files.open(path, read_only=True)) as file:
+        return file.size()
+    return 0
+
+
 class DamagedFolder:
     """Durably keeps the files that the truncation of a corrupt log removes or shortens. The methods
     skip missing files, and raise OSError."""

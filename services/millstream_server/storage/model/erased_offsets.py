@@ -4,8 +4,8 @@ An offset alone is not enough: an uncommitted record can be truncated, after whi
 gives its offset to another record.
 
 For example, ``ErasedRun(10, 12, leader_epoch=3)`` erases the offsets 10 and 11 from a batch of
-epoch 3, and nothing from a batch of epoch 4. The epochs of deleted offsets that no scan has seen
-are unknown, so an *unscanned* run applies to its epoch and to all earlier ones.
+epoch 3, and nothing from a batch of epoch 4. The erasures that releases up to 0.7.0 have stored
+also have *unscanned* runs of deleted offsets, which apply to their epoch and to all earlier ones.
 """
 
 from bisect import bisect_right

@@ -2,15 +2,16 @@
 
 import asyncio
 import contextvars
-import math
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import grpc
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream_metadata.image import Image
+from millstream_server.erasure.planning.backups import UNFINISHED_ROUND
+from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX
 from millstream_server.storage.model.log_key import LogKey
 from tests.simulation.world.backups.secrets import ERASURE_QUERY, secrets_in
 from tests.simulation.world.channel import SimChannel
@@ -21,22 +22,9 @@ from tests.simulation.world.world import World
 
 _RETRY_S = 0.3
 _TIMEOUT_S = 10.0
-# The command line sets no deadline for a scan. A slow disk with all leaders needs over ten seconds.
-_SCAN_TIMEOUT_S = 40.0
-
-
-@dataclass
-class Scan:
-    """The scan that has led to a plan."""
-
-    begun_s: float
-    ended_s: float
-    # The topics that existed at its end, and their log start offsets.
-    topic_ids: set[bytes]
-    start_offsets: dict[tuple[str, int], int]
-    # When the plan was committed as an erasure, and when that was complete.
-    confirmed_s: float = math.inf
-    completed_s: float = math.inf
+# The command line sets no deadline for a scan. A slow disk with all leaders needs over ten seconds,
+# and a plan may wait 20 s for a backup round.
+_SCAN_TIMEOUT_S = 60.0
 
 
 class Erasures:
@@ -49,8 +37,6 @@ class Erasures:
         # By plan id: the secrets that were acknowledged before its scan, and the number of unclean
         # elections until then.
         self._planned: dict[bytes, tuple[set[bytes], int]] = {}
-        # By plan id.
-        self.scans: dict[bytes, Scan] = {}
         # The secrets of the complete erasures.
         self._erased: set[bytes] = set()
         # For each unclean election: the secrets that it brought back into a log.
@@ -82,27 +68,29 @@ class Erasures:
             address = process.random.choice(world.brokers).address
             channel = SimChannel(world.network, process, address, ())
             try:
-                return await self._plan_and_confirm(ErasureServiceStub(channel))
+                if await self._plan_and_confirm(ErasureServiceStub(channel)):
+                    return
             except grpc.RpcError as error:
                 self._last_error = error.details()
             finally:
                 await channel.close()
             await asyncio.sleep(_RETRY_S)
 
-    async def _plan_and_confirm(self, stub: ErasureServiceStub) -> None:
+    async def _plan_and_confirm(self, stub: ErasureServiceStub) -> bool:
         world = self._world
         secrets, elections = world.secrets.acknowledged(), len(self._revived)
-        begun_s = world.loop.now
         call = stub.PlanErasure(
             pb.PlanErasureRequest(topics=["*"], query=ERASURE_QUERY), timeout=_SCAN_TIMEOUT_S
         )
         plan = [response async for response in call][-1].plan
-        existing = set(world.decisions.newest.topics), dict(world.start_offsets)
-        self.scans[plan.plan_id] = Scan(begun_s, world.loop.now, *existing)
+        if UNFINISHED_ROUND in plan.remaining_places:
+            self._last_error = UNFINISHED_ROUND
+            return False
         topics = sorted(plan.record_counts)
         selected = {one for one, topic in secrets.items() if topic in topics}
         self._planned[plan.plan_id] = selected, elections
         await stub.Erase(pb.EraseRequest(plan_id=plan.plan_id, topics=topics), timeout=_TIMEOUT_S)
+        return True
 
     def _image_changed(self, before: Image, after: Image) -> None:
         world, old, new = self._world, _passes(before), _passes(after)
@@ -111,11 +99,8 @@ class Erasures:
         if self._crashes and new.items() - old.items():
             crash = self._crashes.pop(0)
             world.loop.call_in(0, self._strike, crash, context=contextvars.Context())
-        for plan_id in new.keys() - old.keys():
-            self.scans[plan_id].confirmed_s = world.loop.now
         if completed := old.keys() - new.keys():
             for plan_id in completed:
-                self.scans[plan_id].completed_s = world.loop.now
                 secrets, elections = self._planned[plan_id]
                 self._erased |= secrets.difference(*self._revived[elections:])
                 world.count("erasures")
@@ -159,7 +144,8 @@ class Erasures:
             durable.power_loss()
             for disk, when in ((machine.disk, ""), (durable, "after a power failure, ")):
                 for path in disk.paths():
-                    yield f"{when}{machine.host}:{path}", disk.content(path)
+                    if f"{DAMAGED_SUFFIX}/" not in path:  # Only an operator deletes these.
+                        yield f"{when}{machine.host}:{path}", disk.content(path)
 
     def __str__(self) -> str:
         """Describe the unfinished erasures, for a failure report."""

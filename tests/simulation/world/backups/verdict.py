@@ -6,11 +6,9 @@ from itertools import pairwise
 
 from tests.checker.backups import BackedUpLog, Backup
 from tests.checker.history import Outcome, Send
-from tests.simulation.world.backups.erasures import Scan
 from tests.simulation.world.backups.points import Point
 from tests.simulation.world.backups.secrets import is_secret
 from tests.simulation.world.compacted_logs import KeyedSends
-from tests.simulation.world.group_history import Place
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.schemas.values import name_of
 from tests.simulation.world.transactions.ledger import Ledger, Transaction, Write
@@ -30,7 +28,6 @@ class BackupVerdict:
     keyed: KeyedSends
     ledger: Ledger
     excuses: Excuses
-    scans: Collection[Scan]
 
     def violations(self, points: Collection[Point]) -> Found:
         """Yield long gaps between points, and the violations of the first point that has any."""
@@ -39,7 +36,7 @@ class BackupVerdict:
             found = [
                 *self._has_acknowledged(point),
                 *self._has_whole_transactions(point),
-                *self._keeps_deleted(previous.backup, point, points),
+                *self._keeps_deleted(previous.backup, point),
             ]
             for name, text in found:
                 yield name, f"point {point.backup.sequence} of {point.begun_s:.3f} s: {text}"
@@ -111,7 +108,7 @@ class BackupVerdict:
                         text = f"{write.name} at {write.acknowledged_at} of {write.place}"
                         yield "backup-splits-transaction", f"it has {present}, but not {text}"
 
-    def _keeps_deleted(self, previous: Backup, point: Point, points: Iterable[Point]) -> Found:
+    def _keeps_deleted(self, previous: Backup, point: Point) -> Found:
         compacted = {"__consumer_offsets", *(one.name for one in self.plan.topics if one.compacted)}
         for key, old in previous.logs.items():
             place, new = (old.topic, key[1]), point.backup.logs.get(key, _NOT_COPIED)
@@ -120,31 +117,8 @@ class BackupVerdict:
             for offset, record in old.records.items():
                 is_deleted = new is _NOT_COPIED or offset < new.offsets.start
                 may_be_gone = is_secret(record.value) or (is_deleted and self.plan.backup.expires)
-                if new.records.get(offset) == record or may_be_gone:
-                    continue
-                if not (is_deleted and self._is_unscanned(key, place, offset, point, points)):
+                if new.records.get(offset) != record and not may_be_gone:
                     yield "backup-dropped-record", f"{place} had {record!r:.120}"
-
-    def _is_unscanned(
-        self,
-        key: tuple[bytes, int],
-        place: Place,
-        offset: int,
-        point: Point,
-        points: Iterable[Point],
-    ) -> bool:
-        """Return True if a point drops a record for an erasure whose scan could not read it: the
-        record was deleted, and only an unfinished round had it."""
-        first = next(
-            one for one in points if offset in one.backup.logs.get(key, _NOT_COPIED).records
-        )
-        return any(
-            (key[0] not in scan.topic_ids or offset < scan.start_offsets.get(place, 0))
-            and scan.begun_s < first.committed_s
-            and first.begun_s < scan.ended_s
-            and scan.confirmed_s <= point.committed_s <= scan.completed_s
-            for scan in self.scans
-        )
 
 
 def _may_be_committed(transaction: Transaction, now_s: float) -> bool:

@@ -316,8 +316,8 @@ def test_an_operators_skip_ends_the_wait_and_an_erasure_finds_its_copy(orders, b
 
 
 def erasable(orders, capsys):
-    """Return the number of bad records that ``erase --dead-letters`` finds in each topic."""
-    words = ["erase", orders.name, "bad", "--dead-letters", "-b", orders.servers]
+    """Return the number of bad records that ``erase`` finds in each topic."""
+    words = ["erase", orders.name, "bad", "-b", orders.servers]
     assert main([*words, "--dry-run", "--format", "json"]) == 0
     return json.loads(capsys.readouterr().out)["recordCounts"]
 

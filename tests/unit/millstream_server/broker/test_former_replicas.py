@@ -6,6 +6,7 @@ from structlog.testing import capture_logs
 
 from millstream_metadata.backup_state import BackupState
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
+from millstream_server.storage.leftovers import set_aside_folders
 from tests.fakes.broker_node import batch_of, produce_request
 from tests.waiting import until
 
@@ -68,7 +69,7 @@ async def test_a_former_replica_waits_for_a_reachable_leader_with_enough_replica
 
 
 @pytest.mark.parametrize("new_records", [0, 3])
-async def test_only_an_erasure_deletes_a_log_whose_records_the_leader_lacks(
+async def test_a_log_whose_records_the_leader_lacks_survives_an_erasure(
     start_broker, metadata, new_records
 ):
     """Restored metadata can name such a leader."""
@@ -88,6 +89,20 @@ async def test_only_an_erasure_deletes_a_log_whose_records_the_leader_lacks(
     erasure = Erasure(number=1, topic_ids=[topic_id], pass_number=1)
     metadata.change(replace(metadata.image, backups=BackupState(erasures={1: erasure})))
     await until(lambda: (topic_id, 0) not in again.app.directory.logs)
+    assert set_aside_folders(again.app.directory, [topic_id], ".damaged")
+
+
+async def test_an_erasure_deletes_a_former_replica_that_the_leader_has_without_an_election(
+    replicated, metadata
+):
+    _, second, key = replicated
+    metadata.change_partition("logs", 0, replicas=(1,), isr=(1,))
+    await until(lambda: key not in second.app.replicas.by_key)
+    assert key in second.app.directory.logs
+    erasure = Erasure(number=1, topic_ids=[key[0]], pass_number=1)
+    metadata.change(replace(metadata.image, backups=BackupState(erasures={1: erasure})))
+    await until(lambda: key not in second.app.directory.logs)
+    assert not set_aside_folders(second.app.directory, [key[0]], ".damaged")
 
 
 @pytest.mark.parametrize("is_recorded", [True, False])

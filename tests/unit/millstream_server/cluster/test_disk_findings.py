@@ -44,6 +44,13 @@ def test_a_limit_that_cannot_be_kept_is_reported():
     assert finding.text == "broker 1 cannot keep its disk limit of 1.0 GB: a reason"
 
 
+def test_damaged_folders_are_reported_with_their_size():
+    disk = DiskFacts(1, 10**11, 10**11, damaged_folders=["/a.damaged"], damaged_bytes=10**9)
+    [finding] = findings(disk)
+    assert (finding.code, finding.severity) == ("DAMAGED_FOLDERS", Severity.WARNING)
+    assert finding.text.startswith("broker 1 keeps 1.0 GB in 1 *.damaged folder (/a.damaged)")
+
+
 def test_sealing_that_makes_no_progress_is_reported():
     [finding] = findings(DiskFacts(1, 10**11, 10**11, sealing_obstacle="sealing is stuck"))
     assert (finding.code, finding.text) == (

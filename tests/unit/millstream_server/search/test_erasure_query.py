@@ -1,4 +1,4 @@
-"""An erasure finds its text in every header, on request anywhere, and in whole split lines."""
+"""An erasure finds its text in headers and keys, on request in names, and in whole split lines."""
 
 import pytest
 
@@ -21,16 +21,17 @@ IN_VALUES = [
     (None, b"started", [("host", b"jdoeville-laptop")]),
     (None, b"started", [("file", b"/srv/JDOEVILLE/app.log")]),
     (None, b'{"service":"shop"}', [("service", b"notebook-jdoeville")]),
-]
-IN_KEYS_AND_NAMES = [
     (b"user:jdoeville", b"started", []),
     (b"jdoeville", None, []),
     (rb'{"user":"jd\u006feville"}', b"started", []),
+]
+IN_NAMES = [
+    (b'{"jdoeville":7}', b"started", []),
     (None, b"started", [("seen-by-jdoeville", None)]),
     (None, b'{"users":[{"mr_jdoeville":1}]}', []),
     (None, rb'{"jd\u006feville":1}', []),
 ]
-RECORDS = [*IN_VALUES, *IN_KEYS_AND_NAMES, (b"ann", b"started", [("host", b"web")])]
+RECORDS = [*IN_VALUES, *IN_NAMES, (b"ann", b"started", [("host", b"web")])]
 
 
 def offsets_of(runs):

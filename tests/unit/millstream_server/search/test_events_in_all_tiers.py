@@ -295,10 +295,9 @@ async def test_an_erasure_finds_decoded_text_and_stored_bytes(tmp_path, is_impor
             f'"{b64encode(b"hunter2").decode()}" kind=SCAN': {150},
             "id=7": {7},
             "key=4711": {290},
-            "4711": set(),
+            "4711": {290},
         }.items():
             assert await erased(log, query) == (expected, 1), (type(log).__name__, query)
-        assert await erased(log, "4711", anywhere=True) == ({290}, 1)
 
 
 @pytest.mark.parametrize("has_schema", [True, False])

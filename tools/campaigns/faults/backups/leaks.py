@@ -104,9 +104,9 @@ class Leaks:
     def _erase(self, leaks: list[Leak], kill_if: Callable[[], bool]) -> bool:
         query = " OR ".join(leak.query for leak in leaks)
         words = ("erase", "leaks.*", query, "--yes", "--wait", "0s")
-        code, output = self._commands.run(*words, kill_if=kill_if)
+        output = self._commands.run(*words, kill_if=kill_if).output
         # Nothing matches if a command has begun the erasure without receiving the response.
-        has_begun = code == 0 or "has begun" in output
+        has_begun = "has begun" in output or "no record matches" in output
         self._world.counts["erasures-begun" if has_begun else "erasures-failed"] += 1
         for leak in leaks if has_begun else ():
             leak.erased_s = time.monotonic()

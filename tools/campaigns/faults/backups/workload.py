@@ -188,7 +188,9 @@ class Backups:
         self._search(self._separate)
 
     def _search(self, *folders: Path) -> None:
-        self._anomalies += [("not-erased", str(path)) for path in files_with(SECRET, *folders)]
+        # An erasure reports the *.damaged folders, and leaves them to an operator.
+        found = (path for path in files_with(SECRET, *folders) if path.parent.suffix != ".damaged")
+        self._anomalies += [("not-erased", str(path)) for path in found]
 
     def _verify(self, backup: Path, *, may_be_stale: bool = False) -> None:
         state, output = verify_backup(self._commands, backup)

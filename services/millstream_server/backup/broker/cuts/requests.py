@@ -12,7 +12,7 @@ from millstream_server.archive.store.location import StoreLocation, parse_url
 from millstream_server.backup.broker.cuts.captured_log import CapturedLog
 from millstream_server.backup.source import TrimmedError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.cluster.backup_calls import note_destination
+from millstream_server.cluster.backup_calls import forget_backup, note_destination
 
 _URL_LENGTH_MAX = 1024
 
@@ -66,11 +66,17 @@ async def _back_up_to_archive(
 
 
 async def finish(context: BrokerContext, request: pb.FinishBackupRequest) -> None:
-    """Record the time of a separate backup, and the erasures that it has applied."""
+    """Record the time of a separate backup and the erasures that it has applied, or forget it."""
     backups = (await context.cluster.read_barrier()).backups
     known = backups.destinations.get(request.url)
+    if request.is_deleted and (known or request.url == backups.restored_url != ""):
+        await forget_backup(context.cluster, request.url)
+        return
     if known is None:
-        raise ServiceError(Reason.INVALID_REQUEST, "no backup to this URL has begun")
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "the cluster knows no backup at this URL; see `millstream backup status`",
+        )
     destination = BackupDestination(
         url=request.url,
         backup_id=known.backup_id,

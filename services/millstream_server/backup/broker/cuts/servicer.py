@@ -90,11 +90,13 @@ class BackupServicer:
     async def finish(
         self, request: pb.FinishBackupRequest, caller: Caller
     ) -> pb.FinishBackupResponse:
-        """Record a complete separate backup."""
+        """Record a complete or a deleted separate backup."""
         from millstream_server.backup.broker.cuts.requests import finish
 
         await finish(self._replicas.context, request)
-        caller.add_to_audit({"url": request.url})
+        caller.add_to_audit(
+            {"url": request.url, **({"deleted": True} if request.is_deleted else {})}
+        )
         return pb.FinishBackupResponse()
 
     async def describe(

@@ -50,7 +50,7 @@ def create(
     if (
         url.isalpha()
         and not Path(url).is_dir()
-        and (close := similar(url, ("create", "status", "verify")))
+        and (close := similar(url, ("create", "forget", "status", "verify")))
     ):
         raise UsageError(
             f"did you mean `millstream backup {close[0]}`? For a new folder, write ./{url}"

@@ -6,7 +6,9 @@ from typing import Annotated
 
 import typer
 
+from millstream import MillstreamError
 from millstream.shared.units import parse_duration_ms
+from millstream.shared.wording import counted
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_server.cli.commands.erasure import reports
 from millstream_server.cli.commands.erasure.client import ErasureClient, connect
@@ -18,6 +20,7 @@ from millstream_server.cli.invocation.wall_clock import now_ms
 _POLL_S = 0.25
 # The command reports a problem once it has lasted this long.
 _PATIENCE_S = 3.0
+_MAY_REMAIN = "the text may remain in the places that the warnings name"
 _MISSES_VERSIONS = (
     "the query does not cover all schema versions; change it as the warning says, or add "
     "--ignore-schema-versions"
@@ -50,16 +53,8 @@ def erase(
         bool,
         typer.Option(
             "--anywhere",
-            help="Also match text in keys, and in the names of fields and headers. Without this, "
-            "text matches in values and in the values of headers.",
-        ),
-    ] = False,
-    dead_letters: Annotated[
-        bool,
-        typer.Option(
-            "--dead-letters",
-            help="Also erase from the dead-letter topics to which queues or consumer groups may "
-            "have copied the records. Without this, the command only names them.",
+            help="Also match text in the names of fields and headers. Without this, text matches "
+            "in keys, in values and in the values of headers.",
         ),
     ] = False,
     ignore_schema_versions: Annotated[
@@ -73,9 +68,10 @@ def erase(
 ) -> None:
     """Erase the records that match a query, for good.
 
-    The command shows the count and some samples, and asks for confirmation. The records then leave
-    all replicas, the archive and the continuous backup. The other records keep their offsets. The
-    query is neither logged nor stored. `erase status` shows the progress of all erasures:
+    The command shows the count and some samples, and asks for confirmation. The records, and the
+    topics' dead letters that match, then leave all replicas, the archive and the continuous backup.
+    The other records keep their offsets. The exit code is 0 only if no known place may still have a
+    match. The query is neither logged nor stored. `erase status` shows the progress of erasures:
 
         millstream erase @logs '"hunter2"'
         millstream erase status
@@ -100,18 +96,9 @@ def erase(
         since_ms=since_ms,
         until_ms=until_ms,
         anywhere=anywhere,
-        include_dead_letters=dead_letters,
     )
     with connect(invocation) as client:
-        plan = client.plan(request)
-        _erase(
-            invocation,
-            client,
-            plan,
-            wait_s,
-            anywhere=anywhere,
-            ignore_schema_versions=ignore_schema_versions,
-        )
+        _erase(invocation, client, request, wait_s, ignore_schema_versions=ignore_schema_versions)
 
 
 def _read_query() -> str:
@@ -126,12 +113,17 @@ def _read_query() -> str:
 def _erase(
     invocation: Invocation,
     client: ErasureClient,
-    plan: pb.ErasurePlan,
+    request: pb.PlanErasureRequest,
     wait_s: float,
     *,
-    anywhere: bool,
     ignore_schema_versions: bool,
 ) -> None:
+    plan = client.plan(request)
+    if not (plan.includes_dead_letters or invocation.dry_run):
+        raise CommandError(
+            "nothing was erased, because the broker runs release 0.7.0, which also deletes records "
+            "that it has not scanned; finish the upgrade first"
+        )
     output, effects = invocation.output, reports.effects(plan)
     # The output of a script often ends up in a log, where samples would leak the text again.
     shows_samples = invocation.dry_run or not invocation.assume_yes
@@ -144,23 +136,27 @@ def _erase(
         output.note(
             f"would erase {effects}" if effects else "no record matches; nothing was erased"
         )
-        reports.show_further_records(output, plan)
         output.show(reports.plan_document(plan))
         if not effects:
             _check_earlier_erasures(invocation, client, plan)
+        if plan.remaining_places and not invocation.dry_run:
+            raise CommandError(_MAY_REMAIN)
         return
-    if not invocation.assume_yes:
-        reports.show_further_records(output, plan)
     invocation.confirm(f"Erase {effects}? This cannot be undone.")
-    number = client.erase(plan, anywhere=anywhere, ignore_schema_versions=ignore_schema_versions)
+    number = client.erase(
+        plan, anywhere=request.anywhere, ignore_schema_versions=ignore_schema_versions
+    )
     output.note(f"erasure {number} has begun, and continues if this command stops")
     status, has_archive = _wait(invocation, client, number, wait_s)
     if status.is_complete and output.prints_tables:
-        places = "all replicas, the archive and its backup" if has_archive else "all replicas"
-        output.line(f"erased {effects} from {places}")
-    output.show(reports.status_document(status) | reports.further_document(plan))
+        copies = "all replicas, the archive and its backup" if has_archive else "all replicas"
+        output.line(f"erased {effects} from {copies}")
+    places = [*plan.remaining_places]
+    if status.is_complete and not (places or reports.waiting_backups(status)):
+        places = _check_again(invocation, client, request)
+    document = reports.status_document(status) | reports.further_document(plan)
+    output.show(document | {"remainingPlaces": places + reports.waiting_backups(status)})
     reports.show_other_copies(output, status, has_archive=has_archive)
-    reports.show_further_records(output, plan)
     if status.old_versions_url:
         raise CommandError(f"erasure {number} is incomplete: {status.backup_problem}")
     if status.missed_alerts:
@@ -170,6 +166,30 @@ def _erase(
             f"erasure {number} is not complete yet: it waits for "
             f"{'; '.join(reports.obstacles(status))}; `millstream erase status` shows its progress"
         )
+    if places or reports.waiting_backups(status):
+        raise CommandError(_MAY_REMAIN)
+
+
+def _check_again(
+    invocation: Invocation, client: ErasureClient, request: pb.PlanErasureRequest
+) -> list[str]:
+    """Scan again after an erasure, and report and return the places that may have matches. A write,
+    a new dead letter or an unclean election may have added some since the first scan."""
+    try:
+        plan = client.plan(request)
+    except MillstreamError as error:
+        places = [f"the scan after the erasure has failed, so erase again: {error.message}"]
+    else:
+        places = [*plan.remaining_places]
+        places += (
+            f"{topic} has {counted(count, 'matching record')} that the first scan did not see; "
+            "stop their source, and erase again"
+            for topic, count in sorted(plan.record_counts.items())
+            if count
+        )
+    for place in places:
+        invocation.output.warn(place)
+    return places
 
 
 def _check_earlier_erasures(
@@ -195,6 +215,8 @@ def _check_earlier_erasures(
         if not invocation.dry_run:
             raise CommandError(problem)
         invocation.output.warn(problem)
+    elif any(map(reports.waiting_backups, earlier)) and not invocation.dry_run:
+        raise CommandError(_MAY_REMAIN)
 
 
 def _wait(

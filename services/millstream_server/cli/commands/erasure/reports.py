@@ -1,6 +1,5 @@
 """Shows the plan and the progress of an erasure."""
 
-from itertools import filterfalse
 from typing import Any
 
 from millstream.shared.units.formats import format_timestamp
@@ -28,20 +27,11 @@ def effects(plan: pb.ErasurePlan) -> str:
     counts = {
         "record": sum(plan.record_counts.values()),
         "alert record": plan.alert_count,
-        "set-aside folder": len(plan.set_aside_folders) - len(_abandoned_urls(plan)),
-        "unused archive object": len(_abandoned_urls(plan)),
+        "unused archive object": len(plan.set_aside_folders),
     }
     if plan.unscanned_topics and not any(counts.values()):
-        return f"the unscanned deleted records of {counted(len(plan.unscanned_topics), 'topic')}"
+        return f"the remaining files of {counted(len(plan.unscanned_topics), 'deleted topic')}"
     return " and ".join(counted(count, noun) for noun, count in counts.items() if count)
-
-
-def _abandoned_urls(plan: pb.ErasurePlan) -> list[str]:
-    return [each.path for each in plan.set_aside_folders if _is_in_archive(each)]
-
-
-def _is_in_archive(folder: pb.SetAsideFolder) -> bool:
-    return "://" in folder.path
 
 
 def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> None:
@@ -60,36 +50,13 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
                 f"{each.name}={each.value.decode(errors='replace')}" for each in record.headers
             )
             output.note(f"    headers: {visible(' '.join(pairs))}")
-    urls = _abandoned_urls(plan)
-    if urls:
+    if urls := [each.path for each in plan.set_aside_folders]:
         output.warn(
             f"the archive has {counted(len(urls), 'unused object')}, such as {urls[0]}; the "
-            "erasure deletes such objects, which cannot be searched"
-        )
-    for folder in filterfalse(_is_in_archive, plan.set_aside_folders):
-        output.warn(
-            f"a repair on broker {folder.node_id} has set aside {folder.path}, which cannot be "
-            "searched; the erasure deletes the whole folder"
-        )
-    if plan.unscanned_topics:
-        output.warn(
-            f"some trimmed, expired or deleted records of {', '.join(plan.unscanned_topics)} "
-            "cannot be scanned; the erasure drops them whether or not they match, also from a "
-            "separate backup at its next `millstream backup URL`; to keep the other lines, first "
-            "restore them with `millstream restore --topic NAME --as NEW --from URL`, and erase "
-            "from that topic too"
+            "erasure deletes such objects before the archive's next sweep would"
         )
     for warning in plan.warnings:
         output.warn(warning)
-
-
-def show_further_records(output: Output, plan: pb.ErasurePlan) -> None:
-    """Warn if the text remains in places that the plan does not cover."""
-    if plan.further_record_count:
-        output.warn(
-            f"the text remains in {counted(plan.further_record_count, 'further record')}, in a key "
-            "or in the name of a field or header; add --anywhere to erase those too"
-        )
 
 
 def further_document(plan: pb.ErasurePlan) -> dict[str, Any]:
@@ -98,6 +65,7 @@ def further_document(plan: pb.ErasurePlan) -> dict[str, Any]:
         "furtherRecordCount": plan.further_record_count,
         "omittedDeadLetterTopics": list(plan.omitted_dead_letter_topics),
         "missesSchemaVersions": plan.misses_schema_versions,
+        "remainingPlaces": list(plan.remaining_places),
     }
 
 
@@ -185,16 +153,24 @@ def show_other_copies(output: Output, status: pb.ErasureStatus, *, has_archive: 
     )
 
 
-def _backup_advice(status: pb.ErasureStatus) -> list[str]:
+def waiting_backups(status: pb.ErasureStatus) -> list[str]:
+    """Return a sentence about each known backup that the cluster cannot change by itself."""
     advice = [
-        f"a separate backup may still have the records; `millstream backup {url}` erases them"
+        f"a separate backup may still have the records; `millstream backup {url}` erases them, and "
+        f"if you have deleted that backup, run `millstream backup forget {url}`"
         for url in status.separate_backups
     ]
-    if status.restored_backup:
+    if url := status.restored_backup:
         advice.append(
-            f"this cluster was restored from {status.restored_backup}, which it never changes; "
-            "delete that backup, or erase the records in the original cluster too"
+            f"this cluster was restored from {url}, which it never changes; delete that backup, or "
+            "erase the records in the original cluster too, and then run "
+            f"`millstream backup forget {url}`"
         )
+    return advice
+
+
+def _backup_advice(status: pb.ErasureStatus) -> list[str]:
+    advice = waiting_backups(status)
     if status.restored_backup or status.is_inherited:
         advice.append(
             "this cluster cannot erase from other backups of the original cluster; delete those "

@@ -1,6 +1,7 @@
 """Brokers with small disks reject floods and keep their limits, as leaders and as followers."""
 
 from functools import partial
+from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
@@ -125,6 +126,20 @@ async def test_the_limit_deletes_logs_only_after_all_spans(start_broker, span_co
     assert used(node) >= 1_800_000
     assert (node.replica("logs").log.start_offset == 0) is are_logs_kept
     assert (spans.start_offset < spans.end_offset) is are_logs_kept
+
+
+async def test_damaged_folders_count_towards_the_limit_and_stay(start_broker, monkeypatch):
+    monkeypatch.setattr("millstream_server.broker.disk_space.limit._MEASURE_MS", 0)
+    node = await start_broker(config=config(disk_bytes_max=2 * MB))
+    await create(node, "logs", configs={"seal.enable": "false"})
+    assert not await write(node, "logs", 15)
+    damaged = Path(f"{node.replica('logs').log.path}.0.damaged")
+    SystemFiles().make_directory(str(damaged))
+    (damaged / "0.log").write_bytes(bytes(MB))
+    await until(lambda: used(node) <= MB)
+    assert used(node) >= 800_000
+    (damaged / "1.log").write_bytes(bytes(MB))
+    await until(lambda: "*.damaged folders use 2.0 MB" in node.app._disk_limit.obstacle)
 
 
 async def test_a_limit_that_other_topics_fill_is_reported_and_spares_the_newest_lines(start_broker):

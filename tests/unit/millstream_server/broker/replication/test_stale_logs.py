@@ -43,9 +43,10 @@ def keyed(node: BrokerNode, topic: str) -> list[tuple[bytes, bytes | None]]:
 
 
 def set_aside(node: BrokerNode, topic: str) -> list[str]:
-    """Return the suffixes of the folders that an erasure would delete."""
-    folders = set_aside_folders(node.app.directory, [node.metadata.image.topic_ids[topic]])
-    return [Path(folder).suffix for folder in folders]
+    """Return the suffixes of a topic's corrupt and deleted logs."""
+    ids = [node.metadata.image.topic_ids[topic]]
+    suffixes = ".damaged", ".deleted"
+    return [each for each in suffixes for _ in set_aside_folders(node.app.directory, ids, each)]
 
 
 async def until_in_sync(metadata, topic: str) -> None:

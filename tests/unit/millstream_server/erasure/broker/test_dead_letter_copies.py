@@ -56,29 +56,25 @@ def test_the_dead_letters_of_groups_are_followed_through_the_setting_of_their_to
     assert find(sources={"mails": "jobs"}).names == ["mails", "mails.failed"]
 
 
-def test_the_default_dead_letter_topic_is_named_without_a_queue_unless_it_is_selected():
-    [warning] = find(selected=["mails"]).warnings()
-    assert "topic `mails.failed` is not selected" in warning
-    assert find(selected=["mails", "mails.failed"]).warnings() == []
-
-
-def test_a_hidden_dead_letter_topic_is_reported_without_its_name():
-    found = find(queue(jobs="parked"), denied=[Operation.DESCRIBE])
-    assert found.names == [HIDDEN_TOPIC]
-    [warning] = found.warnings()
-    assert "a topic that you may not describe" in warning
+def test_the_default_dead_letter_topic_is_found_without_a_queue_unless_it_is_selected():
+    assert find(selected=["mails"]).names == ["mails.failed"]
+    assert find(selected=["mails", "mails.failed"]).names == []
 
 
 @pytest.mark.parametrize("operation", [Operation.DESCRIBE, Operation.READ, Operation.DELETE])
-def test_including_a_dead_letter_topic_needs_its_permissions(operation):
+def test_a_dead_letter_topic_without_permissions_is_reported(operation):
+    found = find(queue(jobs="parked"), denied=[operation])
+    is_named = operation is not Operation.DESCRIBE
+    assert (found.names, found.omitted) == ([], ["parked" if is_named else HIDDEN_TOPIC])
+    [place] = found.remaining_places()
     with pytest.raises(ServiceError) as caught:
-        find(queue(jobs="parked"), denied=[operation]).check_erasable(Denying(operation))
+        found.check_erasable()
     assert caught.value.reason is Reason.PERMISSION_DENIED
-    assert ("parked" in caught.value.message) == (operation is not Operation.DESCRIBE)
+    assert ("parked" in place) == ("parked" in caught.value.message) == is_named
 
 
-def test_an_incomplete_list_of_queues_is_reported_and_prevents_the_inclusion():
+def test_an_incomplete_list_of_queues_is_reported():
     found = find(problems=["coordinator 7 is down"])
-    assert "coordinator 7 is down" in found.warnings()[0]
+    assert "coordinator 7 is down" in found.remaining_places()[0]
     with pytest.raises(ServiceError, match="coordinator 7 is down; nothing was erased"):
-        found.check_erasable(Denying())
+        found.check_erasable()

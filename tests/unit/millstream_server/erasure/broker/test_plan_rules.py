@@ -4,16 +4,19 @@ import pytest
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
-from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
-from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
+from millstream_protocol.v1.backup_metadata_pb2 import Erasure
+from millstream_protocol.v1.broker_erasure_service_pb2 import (
+    DescribeErasingResponse,
+    FindMatchesResponse,
+)
 from millstream_server.cluster.erasures.wire import decode_erasure, encode_records
 from millstream_server.erasure.planning import scanned_offsets as offsets
 from millstream_server.erasure.planning.plans import (
     add_matches,
-    backup_warnings,
     check_request,
-    unscanned_topics,
-    without_dropped,
+    checks_fields,
+    damaged_folder_warnings,
+    named_deleted_topics,
 )
 from millstream_server.erasure.planning.selection import TargetTopic
 from millstream_server.erasure.planning.split_lines import PieceLocation, SplitLines
@@ -69,36 +72,31 @@ def test_a_plan_adds_up_the_further_records_of_its_partitions():
     assert summary.further_record_count == 4
 
 
-def test_unscanned_records_matter_with_a_separate_backup_or_for_a_named_deleted_topic():
+def test_only_a_named_deleted_topic_is_worth_an_erasure_without_a_match():
     targets = [TargetTopic("logs", LOGS, [0]), TargetTopic("gone", b"id", [0], is_deleted=True)]
-    records = pb.ErasedRecords(unscanned=[{"topic_id": each.topic_id} for each in targets])
-    assert unscanned_topics(records, targets, ["*"], IMAGE) == []
-    assert unscanned_topics(records, targets, ["logs", "gone"], IMAGE) == ["gone"]
-    backed_up = with_erasures(destinations={"url": BackupDestination()})
-    assert unscanned_topics(records, targets, ["*"], backed_up) == ["gone", "logs"]
+    assert named_deleted_topics(targets, ["*"], IMAGE) == []
+    assert named_deleted_topics(targets, ["logs", "gone"], IMAGE) == ["gone"]
+    assert not named_deleted_topics(targets, ["gone"], with_erasures(Erasure(topic_ids=[b"id"])))
 
 
-def test_unscanned_records_that_earlier_erasures_have_dropped_need_no_warning():
-    def unscanned(start, end, partition=0):
-        return pb.UnscannedRange(partition=partition, start_offset=start, end_offset=end)
-
-    records = pb.ErasedRecords(unscanned=[unscanned(0, 9), unscanned(0, 10), unscanned(0, 1, 1)])
-    remaining = without_dropped(records, [unscanned(5, 9), unscanned(0, 5), unscanned(10, 12)])
-    assert list(remaining.unscanned) == [unscanned(0, 10), unscanned(0, 1, 1)]
-
-
-def test_a_plan_names_the_backups_that_may_have_records_which_the_cluster_lacks():
-    backed_up = with_erasures(destinations={"file:///b": BackupDestination()})
-    summary = pb.ErasurePlan(record_counts={"logs": 0})
-    assert backup_warnings(summary, IMAGE, "") == []
-    assert "`millstream backup file:///b`" in backup_warnings(summary, backed_up, "")[0]
-    summary.record_counts["logs"] = 1
-    [warning] = backup_warnings(summary, backed_up, "file:///a/backups")
-    assert "delete file:///a/backups" in warning
+def test_lost_records_of_the_continuous_backup_are_one_remaining_place():
+    summary = pb.ErasurePlan()
     for _ in range(2):
         add_matches(summary, "logs", FindMatchesResponse(has_lost_records=True))
-    [warning] = summary.warnings
-    assert "backup --force" in warning
+    [place] = summary.remaining_places
+    assert "backup --force" in place
+    assert summary.warnings == [place]
+
+
+@pytest.mark.parametrize("query", ["ann", "secret=<email>", "@record=logs:0@1", "ann user=ann"])
+def test_only_conditions_on_fields_need_a_decoded_record(query):
+    assert checks_fields(query) == ("user=" in query)
+
+
+def test_a_broker_that_would_delete_a_damaged_folder_prevents_the_erasure():
+    assert damaged_folder_warnings(2, DescribeErasingResponse()) == []
+    with pytest.raises(ServiceError, match="would delete /a"):
+        damaged_folder_warnings(2, DescribeErasingResponse(set_aside_folders=["/a.damaged"]))
 
 
 def test_set_aside_matches_in_the_place_of_other_records_are_stored_apart():
@@ -114,10 +112,10 @@ def test_set_aside_matches_in_the_place_of_other_records_are_stored_apart():
 
 
 def test_trimmed_offsets_that_the_backup_lacks_are_unscanned():
-    assert offsets.unscanned_offsets([], 0) == []
-    assert offsets.unscanned_offsets([range(5), range(5, 9)], 9) == []
+    assert offsets.unscanned_offsets([], [range(5)]) == []
+    assert offsets.unscanned_offsets([range(9)], [range(5), range(5, 12)]) == []
     gaps = [range(2), range(5, 7), range(8, 10)]
-    assert offsets.unscanned_offsets([range(2, 5), range(7, 8)], 10) == gaps
+    assert offsets.unscanned_offsets([range(3), range(4, 10)], [range(2, 5), range(7, 8)]) == gaps
 
 
 def test_only_nearby_ranges_are_read_together():

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/erasure_service.proto.
  */
 export const file_millstream_v1_erasure_service: GenFile = /*@__PURE__*/
-  fileDesc("CiNtaWxsc3RyZWFtL3YxL2VyYXN1cmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSKrAQoSUGxhbkVyYXN1cmVSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRIVCghzaW5jZV9tcxgDIAEoA0gAiAEBEhUKCHVudGlsX21zGAQgASgDSAGIAQESEAoIYW55d2hlcmUYBSABKAgSHAoUaW5jbHVkZV9kZWFkX2xldHRlcnMYBiABKAhCCwoJX3NpbmNlX21zQgsKCV91bnRpbF9tcyJyChNQbGFuRXJhc3VyZVJlc3BvbnNlEhgKEHBhcnRpdGlvbnNfdG90YWwYASABKA0SFwoPcGFydGl0aW9uc19kb25lGAIgASgNEigKBHBsYW4YAyABKAsyGi5taWxsc3RyZWFtLnYxLkVyYXN1cmVQbGFuIt0DCgtFcmFzdXJlUGxhbhIPCgdwbGFuX2lkGAEgASgMEkMKDXJlY29yZF9jb3VudHMYAiADKAsyLC5taWxsc3RyZWFtLnYxLkVyYXN1cmVQbGFuLlJlY29yZENvdW50c0VudHJ5EikKB3NhbXBsZXMYAyADKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEhpdBI4ChFzZXRfYXNpZGVfZm9sZGVycxgEIAMoCzIdLm1pbGxzdHJlYW0udjEuU2V0QXNpZGVGb2xkZXISEwoLYWxlcnRfY291bnQYBSABKAQSEAoId2FybmluZ3MYBiADKAkSGAoQdW5zY2FubmVkX3RvcGljcxgHIAMoCRIhChRmdXJ0aGVyX3JlY29yZF9jb3VudBgIIAEoBEgAiAEBEiIKGm9taXR0ZWRfZGVhZF9sZXR0ZXJfdG9waWNzGAkgAygJEh0KFWluY2x1ZGVzX2RlYWRfbGV0dGVycxgKIAEoCBIeChZtaXNzZXNfc2NoZW1hX3ZlcnNpb25zGAsgASgIGjMKEVJlY29yZENvdW50c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAFCFwoVX2Z1cnRoZXJfcmVjb3JkX2NvdW50Ii8KDlNldEFzaWRlRm9sZGVyEg8KB25vZGVfaWQYASABKA0SDAoEcGF0aBgCIAEoCSJhCgxFcmFzZVJlcXVlc3QSDwoHcGxhbl9pZBgBIAEoDBIOCgZ0b3BpY3MYAiADKAkSEAoIYW55d2hlcmUYAyABKAgSHgoWaWdub3JlX3NjaGVtYV92ZXJzaW9ucxgEIAEoCCIfCg1FcmFzZVJlc3BvbnNlEg4KBm51bWJlchgBIAEoBCIVChNMaXN0RXJhc3VyZXNSZXF1ZXN0IlsKFExpc3RFcmFzdXJlc1Jlc3BvbnNlEi4KCGVyYXN1cmVzGAEgAygLMhwubWlsbHN0cmVhbS52MS5FcmFzdXJlU3RhdHVzEhMKC2hhc19hcmNoaXZlGAIgASgIItcCCg1FcmFzdXJlU3RhdHVzEg4KBm51bWJlchgBIAEoBBISCgpjcmVhdGVkX21zGAIgASgDEg4KBnRvcGljcxgDIAMoCRIUCgxyZWNvcmRfY291bnQYBCABKAQSEwoLaXNfY29tcGxldGUYBSABKAgSOwoSdW5maW5pc2hlZF9icm9rZXJzGAYgAygLMh8ubWlsbHN0cmVhbS52MS5VbmZpbmlzaGVkQnJva2VyEhgKEHdhaXRzX2Zvcl9iYWNrdXAYByABKAgSGAoQc2VwYXJhdGVfYmFja3VwcxgIIAMoCRIWCg5iYWNrdXBfcHJvYmxlbRgJIAEoCRIXCg9yZXN0b3JlZF9iYWNrdXAYCiABKAkSFQoNbWlzc2VkX2FsZXJ0cxgLIAEoCBIUCgxpc19pbmhlcml0ZWQYDCABKAgSGAoQb2xkX3ZlcnNpb25zX3VybBgNIAEoCSJGChBVbmZpbmlzaGVkQnJva2VyEg8KB25vZGVfaWQYASABKA0SEAoIcmVwbGljYXMYAiADKAkSDwoHcHJvYmxlbRgDIAEoCSIrChNSZWFkRXJhc3VyZXNSZXF1ZXN0EhQKDGFmdGVyX251bWJlchgBIAEoBCJVChRSZWFkRXJhc3VyZXNSZXNwb25zZRIOCgZudW1iZXIYASABKAQSLQoHcmVjb3JkcxgCIAEoCzIcLm1pbGxzdHJlYW0udjEuRXJhc2VkUmVjb3JkcyJqCg1FcmFzZWRSZWNvcmRzEicKBHJ1bnMYASADKAsyGS5taWxsc3RyZWFtLnYxLkVyYXNlZFJ1bnMSMAoJdW5zY2FubmVkGAIgAygLMh0ubWlsbHN0cmVhbS52MS5VbnNjYW5uZWRSYW5nZSJzCg5VbnNjYW5uZWRSYW5nZRIQCgh0b3BpY19pZBgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SFAoMc3RhcnRfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQSEgoKbGFzdF9lcG9jaBgFIAEoDSJYCgpFcmFzZWRSdW5zEhAKCHRvcGljX2lkGAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIUCgxsZWFkZXJfZXBvY2gYAyABKA0SDwoHbGVuZ3RocxgEIAMoBDL0AgoORXJhc3VyZVNlcnZpY2USWwoLUGxhbkVyYXN1cmUSIS5taWxsc3RyZWFtLnYxLlBsYW5FcmFzdXJlUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuUGxhbkVyYXN1cmVSZXNwb25zZSIDkAIBMAESRwoFRXJhc2USGy5taWxsc3RyZWFtLnYxLkVyYXNlUmVxdWVzdBocLm1pbGxzdHJlYW0udjEuRXJhc2VSZXNwb25zZSIDkAICElwKDExpc3RFcmFzdXJlcxIiLm1pbGxzdHJlYW0udjEuTGlzdEVyYXN1cmVzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuTGlzdEVyYXN1cmVzUmVzcG9uc2UiA5ACARJeCgxSZWFkRXJhc3VyZXMSIi5taWxsc3RyZWFtLnYxLlJlYWRFcmFzdXJlc1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLlJlYWRFcmFzdXJlc1Jlc3BvbnNlIgOQAgEwAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw", [file_millstream_v1_search_service]);
+  fileDesc("CiNtaWxsc3RyZWFtL3YxL2VyYXN1cmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSKrAQoSUGxhbkVyYXN1cmVSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRIVCghzaW5jZV9tcxgDIAEoA0gAiAEBEhUKCHVudGlsX21zGAQgASgDSAGIAQESEAoIYW55d2hlcmUYBSABKAgSHAoUaW5jbHVkZV9kZWFkX2xldHRlcnMYBiABKAhCCwoJX3NpbmNlX21zQgsKCV91bnRpbF9tcyJyChNQbGFuRXJhc3VyZVJlc3BvbnNlEhgKEHBhcnRpdGlvbnNfdG90YWwYASABKA0SFwoPcGFydGl0aW9uc19kb25lGAIgASgNEigKBHBsYW4YAyABKAsyGi5taWxsc3RyZWFtLnYxLkVyYXN1cmVQbGFuIvcDCgtFcmFzdXJlUGxhbhIPCgdwbGFuX2lkGAEgASgMEkMKDXJlY29yZF9jb3VudHMYAiADKAsyLC5taWxsc3RyZWFtLnYxLkVyYXN1cmVQbGFuLlJlY29yZENvdW50c0VudHJ5EikKB3NhbXBsZXMYAyADKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEhpdBI4ChFzZXRfYXNpZGVfZm9sZGVycxgEIAMoCzIdLm1pbGxzdHJlYW0udjEuU2V0QXNpZGVGb2xkZXISEwoLYWxlcnRfY291bnQYBSABKAQSEAoId2FybmluZ3MYBiADKAkSGAoQdW5zY2FubmVkX3RvcGljcxgHIAMoCRIhChRmdXJ0aGVyX3JlY29yZF9jb3VudBgIIAEoBEgAiAEBEiIKGm9taXR0ZWRfZGVhZF9sZXR0ZXJfdG9waWNzGAkgAygJEh0KFWluY2x1ZGVzX2RlYWRfbGV0dGVycxgKIAEoCBIeChZtaXNzZXNfc2NoZW1hX3ZlcnNpb25zGAsgASgIEhgKEHJlbWFpbmluZ19wbGFjZXMYDCADKAkaMwoRUmVjb3JkQ291bnRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4AUIXChVfZnVydGhlcl9yZWNvcmRfY291bnQiLwoOU2V0QXNpZGVGb2xkZXISDwoHbm9kZV9pZBgBIAEoDRIMCgRwYXRoGAIgASgJImEKDEVyYXNlUmVxdWVzdBIPCgdwbGFuX2lkGAEgASgMEg4KBnRvcGljcxgCIAMoCRIQCghhbnl3aGVyZRgDIAEoCBIeChZpZ25vcmVfc2NoZW1hX3ZlcnNpb25zGAQgASgIIh8KDUVyYXNlUmVzcG9uc2USDgoGbnVtYmVyGAEgASgEIhUKE0xpc3RFcmFzdXJlc1JlcXVlc3QiWwoUTGlzdEVyYXN1cmVzUmVzcG9uc2USLgoIZXJhc3VyZXMYASADKAsyHC5taWxsc3RyZWFtLnYxLkVyYXN1cmVTdGF0dXMSEwoLaGFzX2FyY2hpdmUYAiABKAgi1wIKDUVyYXN1cmVTdGF0dXMSDgoGbnVtYmVyGAEgASgEEhIKCmNyZWF0ZWRfbXMYAiABKAMSDgoGdG9waWNzGAMgAygJEhQKDHJlY29yZF9jb3VudBgEIAEoBBITCgtpc19jb21wbGV0ZRgFIAEoCBI7ChJ1bmZpbmlzaGVkX2Jyb2tlcnMYBiADKAsyHy5taWxsc3RyZWFtLnYxLlVuZmluaXNoZWRCcm9rZXISGAoQd2FpdHNfZm9yX2JhY2t1cBgHIAEoCBIYChBzZXBhcmF0ZV9iYWNrdXBzGAggAygJEhYKDmJhY2t1cF9wcm9ibGVtGAkgASgJEhcKD3Jlc3RvcmVkX2JhY2t1cBgKIAEoCRIVCg1taXNzZWRfYWxlcnRzGAsgASgIEhQKDGlzX2luaGVyaXRlZBgMIAEoCBIYChBvbGRfdmVyc2lvbnNfdXJsGA0gASgJIkYKEFVuZmluaXNoZWRCcm9rZXISDwoHbm9kZV9pZBgBIAEoDRIQCghyZXBsaWNhcxgCIAMoCRIPCgdwcm9ibGVtGAMgASgJIisKE1JlYWRFcmFzdXJlc1JlcXVlc3QSFAoMYWZ0ZXJfbnVtYmVyGAEgASgEIlUKFFJlYWRFcmFzdXJlc1Jlc3BvbnNlEg4KBm51bWJlchgBIAEoBBItCgdyZWNvcmRzGAIgASgLMhwubWlsbHN0cmVhbS52MS5FcmFzZWRSZWNvcmRzImoKDUVyYXNlZFJlY29yZHMSJwoEcnVucxgBIAMoCzIZLm1pbGxzdHJlYW0udjEuRXJhc2VkUnVucxIwCgl1bnNjYW5uZWQYAiADKAsyHS5taWxsc3RyZWFtLnYxLlVuc2Nhbm5lZFJhbmdlInMKDlVuc2Nhbm5lZFJhbmdlEhAKCHRvcGljX2lkGAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIUCgxzdGFydF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBBISCgpsYXN0X2Vwb2NoGAUgASgNIlgKCkVyYXNlZFJ1bnMSEAoIdG9waWNfaWQYASABKAwSEQoJcGFydGl0aW9uGAIgASgNEhQKDGxlYWRlcl9lcG9jaBgDIAEoDRIPCgdsZW5ndGhzGAQgAygEMvQCCg5FcmFzdXJlU2VydmljZRJbCgtQbGFuRXJhc3VyZRIhLm1pbGxzdHJlYW0udjEuUGxhbkVyYXN1cmVSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5QbGFuRXJhc3VyZVJlc3BvbnNlIgOQAgEwARJHCgVFcmFzZRIbLm1pbGxzdHJlYW0udjEuRXJhc2VSZXF1ZXN0GhwubWlsbHN0cmVhbS52MS5FcmFzZVJlc3BvbnNlIgOQAgISXAoMTGlzdEVyYXN1cmVzEiIubWlsbHN0cmVhbS52MS5MaXN0RXJhc3VyZXNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5MaXN0RXJhc3VyZXNSZXNwb25zZSIDkAIBEl4KDFJlYWRFcmFzdXJlcxIiLm1pbGxzdHJlYW0udjEuUmVhZEVyYXN1cmVzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuUmVhZEVyYXN1cmVzUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_search_service]);
 
 /**
  * The records to find.
@@ -51,15 +51,15 @@ export type PlanErasureRequest = Message<"millstream.v1.PlanErasureRequest"> & {
   untilMs?: bigint | undefined;
 
   /**
-   * Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too.
+   * Text also matches in the names of fields and headers. Set `EraseRequest.anywhere` too.
    *
    * @generated from field: bool anywhere = 5;
    */
   anywhere: boolean;
 
   /**
-   * Also select every dead-letter topic that may have records of the selected topics. The call fails if the caller may not read
-   * and delete one of them, or if some queues cannot be listed.
+   * Fail if the caller may not read and delete every dead-letter topic of the selected topics, or if some queues cannot be listed.
+   * Otherwise, the plan covers the other dead-letter topics, and reports these.
    *
    * @generated from field: bool include_dead_letters = 6;
    */
@@ -136,7 +136,7 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   samples: SearchHit[];
 
   /**
-   * The folders that repairs have set aside. They cannot be searched, and are deleted as a whole.
+   * The archive's objects that nothing refers to any more. The erasure deletes them before the archive's next sweep would.
    *
    * @generated from field: repeated millstream.v1.SetAsideFolder set_aside_folders = 4;
    */
@@ -157,7 +157,7 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   warnings: string[];
 
   /**
-   * The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records.
+   * The deleted topics that the request names. The erasure removes at once any of their files that still await removal.
    *
    * @generated from field: repeated string unscanned_topics = 7;
    */
@@ -171,15 +171,14 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   furtherRecordCount?: bigint | undefined;
 
   /**
-   * The dead-letter topics that may have records of the selected topics, but are not selected. `(hidden)` stands for those that the
-   * caller may not describe.
+   * The dead-letter topics that the caller may not read and delete. `(hidden)` stands for those that the caller may not describe.
    *
    * @generated from field: repeated string omitted_dead_letter_topics = 9;
    */
   omittedDeadLetterTopics: string[];
 
   /**
-   * True if `include_dead_letters` was applied.
+   * Always true. It can be false only in a plan of version 0.7.0, whose erasure also deletes records that it has not scanned.
    *
    * @generated from field: bool includes_dead_letters = 10;
    */
@@ -192,6 +191,13 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
    * @generated from field: bool misses_schema_versions = 11;
    */
   missesSchemaVersions: boolean;
+
+  /**
+   * The `warnings` about places that may have matches, and that the erasure leaves unchanged.
+   *
+   * @generated from field: repeated string remaining_places = 12;
+   */
+  remainingPlaces: string[];
 };
 
 /**
@@ -202,7 +208,7 @@ export const ErasurePlanSchema: GenMessage<ErasurePlan> = /*@__PURE__*/
   messageDesc(file_millstream_v1_erasure_service, 2);
 
 /**
- * A folder with the files of a corrupt log.
+ * An unused object of the archive.
  *
  * @generated from message millstream.v1.SetAsideFolder
  */
@@ -215,7 +221,7 @@ export type SetAsideFolder = Message<"millstream.v1.SetAsideFolder"> & {
   nodeId: number;
 
   /**
-   * The folder.
+   * Its URL.
    *
    * @generated from field: string path = 2;
    */
@@ -539,7 +545,7 @@ export type ErasedRecords = Message<"millstream.v1.ErasedRecords"> & {
   runs: ErasedRuns[];
 
   /**
-   * Deleted records that the scan could not see. Any copy of them is erased, whether or not it matches.
+   * Only in the erasures of releases up to 0.7.0: deleted records that the scan could not see. Any copy of them is erased.
    *
    * @generated from field: repeated millstream.v1.UnscannedRange unscanned = 2;
    */

@@ -80,7 +80,7 @@ async def test_a_record_leaves_the_active_segment_and_the_log_continues(brokers,
     assert await wipe(node, "plain", 1) == (False, False)
 
 
-async def test_a_pass_removes_leftovers_and_only_the_topics_set_aside_folders(brokers, node):
+async def test_a_pass_removes_leftovers_and_keeps_damaged_folders(brokers, node):
     log = node.replica("plain").log
     damaged, other = f"{log.path}.0.damaged", f"{brokers.log.path}.0.damaged"
     brokers.disk.make_directory(other)
@@ -89,7 +89,7 @@ async def test_a_pass_removes_leftovers_and_only_the_topics_set_aside_folders(br
     shutil.copy(log.segments.active.store.path, f"{log.path}/sealing-0123.log.tmp")
     assert await wiper_of(node).set_aside_folders({log.key.topic_id}) == [damaged]
     await wipe(node, "plain", 1)
-    assert (places(brokers, "hunter2"), brokers.disk.exists(other)) == ([], True)
+    assert [path.rpartition("/")[0] for path in places(brokers, "hunter2")] == [damaged]
 
 
 async def test_a_pass_whose_worker_dies_fails_and_can_be_retried(brokers, node):

@@ -266,7 +266,7 @@ def test_health_warns_before_and_after_unfinished_records_are_deleted(operator):
     wait_until(lambda: not operator.findings())
 
 
-def test_erase_names_and_includes_current_and_former_dead_letter_topics(operator):
+def test_erase_covers_current_and_former_dead_letter_topics(operator):
     name = operator.name
     topics = [f"first-{name}", f"second-{name}"]
     for topic in topics:
@@ -275,10 +275,9 @@ def test_erase_names_and_includes_current_and_former_dead_letter_topics(operator
         operator.fail(1)
     wait_until(lambda: len(operator.waiting()) == 2, "both dead letters")
 
-    out, err = operator.run("erase NAME hunter2 --dry-run --format json")
-    assert json.loads(out)["omittedDeadLetterTopics"] == topics
-    assert all(f"topic `{topic}` is not selected" in err for topic in topics)
+    planned = operator.json("erase NAME hunter2 --dry-run")
+    assert [planned["recordCounts"][topic] for topic in topics] == [1, 1]
 
-    erased = operator.json("erase NAME hunter2 --dead-letters --yes")
+    erased = operator.json("erase NAME hunter2 --yes")
     assert (erased["recordCount"], erased["omittedDeadLetterTopics"]) == (4, [])
     assert operator.waiting() == []
