@@ -3,6 +3,8 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from millstream.record import build_batch, encode_records, parse_header
 from millstream.record.columns import RecordHeaders
 from millstream_protocol.errors import Reason, ServiceError
@@ -11,6 +13,7 @@ from millstream_server.policies.rewriting.messages import (
     RewriteRequest,
     RewriteResult,
     RuleCount,
+    SplitStage,
     TopicRules,
 )
 from millstream_server.storage.batches.compacted_batches import rows_of
@@ -35,6 +38,8 @@ async def rewritten_records(
     ServiceError."""
     if not records:
         return []
+    if rules.split_stage is SplitStage.SENT:
+        rules = replace(rules, split_stage=SplitStage.SINGLE)
     result = await _result(rewriter, RewriteRequest(rules, [_batch_of(records)]))
     count(result.counts)
     if result.batches is None:

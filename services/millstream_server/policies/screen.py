@@ -11,6 +11,7 @@ from functools import lru_cache
 from itertools import pairwise
 
 from millstream.record import parse_records
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.record.schema_ids import PREFIX_BYTES, has_prefix
 from millstream_server.logs.ingestion.whole_lines import SCREENED_BYTES_MAX
 from millstream_server.logs.masking.binary import KEY_SCHEMA_NAME, VALUE_SCHEMA_NAME, has_binary
@@ -59,6 +60,8 @@ class PolicyScreen:
         keys = _items(records.keys, records.key_ends)
         values = _items(records.values, records.value_ends)
         names = headers.names
+        if SPLIT_HEADER.encode() in names and len(values) > 1:
+            return False  # A hint may be spread over the pieces of a line.
         parts = keys + values + _items(headers.values, headers.value_ends)
         # Without a line feed between them, a hint would see no boundary between two items.
         text = b"\n".join(parts)

@@ -28,7 +28,8 @@ from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
 from millstream_server.kafka.share_groups import acknowledgements, consuming
 from millstream_server.kafka.share_groups import sessions as share_sessions
-from millstream_server.logs.entries.long_json import JSON_LINE_BYTES_MAX, LEADING_CHARS_MAX
+from millstream_server.logs.entries.long_json import LEADING_CHARS_MAX
+from millstream_server.logs.fields.split_lines import WHOLE_LINE_BYTES_MAX
 from millstream_server.logs.formats.times import TIME_END_NS
 from millstream_server.logs.ingestion import line_service
 from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX
@@ -122,7 +123,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
 | A request to `/v1/lines` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
 | A log line's own time | Until {datetime.fromtimestamp(TIME_END_NS // 10**9, UTC):%Y-%m-%d}. `ship`, `/v1/lines` and Loki's route `/otlp/v1/logs` treat a later time as missing, and Loki's push API rejects it. OTLP over gRPC or `/v1/logs` keeps it. [Syslog](#syslog) has a narrower range. |
-| A JSON line whose time `ship` and `/v1/lines` find in any member | {_size(JSON_LINE_BYTES_MAX)}. In a longer line, the time must be within the first {LEADING_CHARS_MAX:,} characters. |
+| A line that `ship` and `/v1/lines` read as a whole | {_size(WHOLE_LINE_BYTES_MAX)}. In a longer line of JSON, the time must be within the first {LEADING_CHARS_MAX:,} characters. `ship` sends a longer line in several batches, which policies see one at a time. |
 | Requests whose retries a broker recognizes | those of the last {REMEMBERED_MS // 60_000} minutes, up to about {REQUESTS_MAX:,} pushes and as many OTLP exports |
 | A request to `/loki/api/v1/push`, `/api/prom/push` or `/otlp/v1/logs` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
 | The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each. Further pairs are stored together as `_overflow`. |

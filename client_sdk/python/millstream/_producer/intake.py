@@ -39,6 +39,7 @@ from millstream._producer.record_input import (
     headers_overhead,
     sized,
 )
+from millstream._producer.split_lines import PIECES_BYTES_MAX, line_end, line_start
 from millstream.record.columns import RecordHeaders
 from millstream.record.key_hashes import Partitioner
 
@@ -413,6 +414,12 @@ class RecordIntake:
                 raise self._too_large(size - RECORD_OVERHEAD_BYTES)
             now_s = self._wall_s()
             begin = start + done
+            # The first record that may be in another batch.
+            least = done + 1
+            if details is not None:
+                after_line = min(total, line_end(details.headers, begin) - start)
+                if ends[after_line - 1] - before <= PIECES_BYTES_MAX:
+                    least, size = after_line, ends[after_line - 1] - before
             stamp_ms = int(now_s * 1000) if timestamps_ms is None else timestamps_ms[begin]
             if self._is_full(lanes, target, size, stamp_ms):
                 continue
@@ -421,7 +428,9 @@ class RecordIntake:
             draft = self._draft_with_space(target, size, wanted)
             if draft is None:
                 return done
-            upto = max(done + 1, bisect_right(ends, before + draft.free_bytes, done))
+            upto = max(least, bisect_right(ends, before + draft.free_bytes, done))
+            if details is not None:
+                upto = line_start(details.headers, start + upto, start + least) - start
             if timestamps_ms is None:
                 draft.take_time(now_s)
             else:

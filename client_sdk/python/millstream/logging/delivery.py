@@ -1,10 +1,11 @@
 """Sends log lines with a producer, and retries each until it is acknowledged or found invalid."""
 
 import codecs
+from bisect import bisect_right
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from itertools import groupby
+from itertools import accumulate, chain, groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -36,6 +37,9 @@ _RECEIPT_WAIT_S = 0.1
 _FOREVER_MS = 2**31 - 1
 _SHORTENED_BYTES_MIN = 128
 
+#: Returns the records for each of some lines, or None if each line is one record.
+SplitLines = Callable[[list[Line], Producer], list[list[Line]] | None]
+
 
 def import_codecs(compression_type: str) -> None:
     """Import now what the producer's threads would import on first use.
@@ -61,8 +65,20 @@ class _Run(NamedTuple):
 class Delivery:
     """Delivers one list of lines at a time. Used by one thread."""
 
-    def __init__(self, topic: str, options: Mapping[str, Any], problems: ProblemReporter) -> None:
+    def __init__(
+        self,
+        topic: str,
+        options: Mapping[str, Any],
+        problems: ProblemReporter,
+        split: SplitLines | None = None,
+    ) -> None:
+        """Without ``split``, a line that is too large is shortened."""
         self._topic = topic
+        self._split = split
+        # The list, until the topic's limit is known and ``split`` has seen it.
+        self._unsplit: list[Line] = []
+        # If the list was split, the index after the last record of each line.
+        self._line_ends: list[int] = []
         self._options = {
             "delivery_timeout_ms": _FOREVER_MS,
             **options,
@@ -121,6 +137,12 @@ class Delivery:
 
     def begin(self, lines: list[Line]) -> None:
         """Begin the next list."""
+        self._unsplit = lines
+        self._line_ends = []
+        self._set_records(lines)
+
+    def _set_records(self, lines: list[Line]) -> None:
+        self._unsent.clear()
         self._count = 0
         self._settled = 0
         for _, group in groupby(lines, attrgetter("key")):
@@ -150,7 +172,11 @@ class Delivery:
             starts.append(oldest.start)
         before = self._settled
         self._settled = min(starts, default=self._count)
-        return self._settled - before
+        return self._lines_before(self._settled) - self._lines_before(before)
+
+    def _lines_before(self, index: int) -> int:
+        """Return the number of lines whose records all precede an index."""
+        return bisect_right(self._line_ends, index) if self._line_ends else index
 
     def close(self) -> None:
         """Abandon the unacknowledged lines, and stop the producer's thread."""
@@ -169,6 +195,7 @@ class Delivery:
                 ignore_failures(self._producer)
             # An error that concerns the topic is raised here, and is not blamed on a line.
             self._producer.partitions_for(self._topic)
+            self._split_list(self._producer)
             while self._unsent:
                 try:
                     self._send_first_run(self._producer)
@@ -178,6 +205,12 @@ class Delivery:
             pass
         except MillstreamError as error:
             self.error = error
+
+    def _split_list(self, producer: Producer) -> None:
+        if self._split and self._unsplit and (records := self._split(self._unsplit, producer)):
+            self._line_ends = list(accumulate(map(len, records)))
+            self._set_records(list(chain.from_iterable(records)))
+        self._unsplit = []
 
     def _send_first_run(self, producer: Producer) -> None:
         """Pass the first unsent run to the producer. After an error, its rest remains first."""
@@ -205,7 +238,7 @@ class Delivery:
         if half := len(run.lines) // 2:
             self._unsent.appendleft(run.part(half))
             self._unsent.appendleft(run.part(0, half))
-        elif (retry := self._line_to_retry(run.lines[0], error)) is not None:
+        elif (retry := self._line_to_retry(run.start, run.lines[0], error)) is not None:
             self._unsent.appendleft(_Run(run.start, [retry]))
 
     def _collect(self) -> None:
@@ -224,10 +257,19 @@ class Delivery:
                 continue
             for number, line in enumerate(run.lines):
                 error = batch.error_of(place + number)
-                if error is not None and (retry := self._line_to_retry(line, error)) is not None:
-                    self._retries.append(_Run(run.start + number, [retry]))
+                index = run.start + number
+                if error is not None and (retry := self._line_to_retry(index, line, error)):
+                    self._retry(index, retry)
 
-    def _line_to_retry(self, line: Line, error: MillstreamError) -> Line | None:
+    def _retry(self, index: int, line: Line) -> None:
+        """The pieces of a line stay in one run, so that they share a batch again."""
+        last = self._retries[-1] if self._retries else None
+        if last and last.start + len(last.lines) == index and last.lines[0].key == line.key:
+            last.lines.append(line)
+        else:
+            self._retries.append(_Run(index, [line]))
+
+    def _line_to_retry(self, index: int, line: Line, error: MillstreamError) -> Line | None:
         """Return what to send instead of a line that has failed, or None to drop it."""
         if isinstance(error, RecordTooLargeError):
             # The topic's max.message.bytes is unknown here, so halve the line until it fits.
@@ -238,7 +280,7 @@ class Delivery:
         elif not isinstance(error, InvalidRequestError | CorruptBatchError):
             self.error = error
             return line
-        self.rejected += 1
+        self.rejected += self._lines_before(index + 1) - self._lines_before(index)
         self._problems.note("rejected", f"topic {self._topic!r} rejected a log line: {error}")
         return None
 

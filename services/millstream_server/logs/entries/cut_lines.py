@@ -19,10 +19,10 @@ from millstream.logging.cut_points import VALUE_LENGTH_MAX
 from millstream_server.logs.entries.containers import UnwrappedLine
 from millstream_server.logs.entries.encodings import ends_with_invalid_byte, restore_invalid_bytes
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import piece_length
+from millstream_server.logs.fields.split_lines import WHOLE_LINE_BYTES_MAX, piece_length
 
 # The parts of a line are held while the source advances by up to this much.
-_HELD_BYTES_MAX = 4 * 1024 * 1024
+_HELD_BYTES_MAX = WHOLE_LINE_BYTES_MAX
 
 
 class ContainerLine(NamedTuple):

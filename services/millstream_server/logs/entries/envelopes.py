@@ -15,7 +15,7 @@ from itertools import compress, repeat
 from operator import contains, or_
 from typing import NamedTuple
 
-from millstream_server.logs.entries.joining import PYTHON_HEADING
+from millstream_server.logs.entries.joining import KEY_HEADING, PYTHON_HEADING
 from millstream_server.logs.fields.parsing.layers import recognize
 
 # A joined entry keeps only its first envelope, so lines that differ in these are not joined.
@@ -33,6 +33,7 @@ _FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at )|(?<=p
 # The other lines that ``is_trace_line`` accepts contain one of these.
 _TRACE_LITERALS = (
     PYTHON_HEADING,
+    KEY_HEADING,
     "panic: ",
     "goroutine ",
     "rb:",

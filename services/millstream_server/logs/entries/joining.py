@@ -116,7 +116,7 @@ _SLOW_QUERY_USER = "# User@Host: "
 _POSTGRESQL_PART = ":  "
 # A private key in PEM is one entry, because a mask cannot recognize its last line alone. The body
 # begins with a sequence of DER, with the name of OpenSSH's format, or with the headers of RFC 1421.
-_KEY_HEADING = "PRIVATE KEY-----"
+KEY_HEADING = "PRIVATE KEY-----"
 _KEY_START = re.compile(r"M[A-Za-z0-9+/]{63}|b3BlbnNzaC1r|Proc-Type: ")
 _KEY_INNER_LINE = re.compile(r"[A-Za-z0-9+/]{64,76}$|Proc-Type: |DEK-Info: ")
 _BASE64 = re.compile(r"[A-Za-z0-9+/]*+={0,2}$")
@@ -205,6 +205,12 @@ class LineJoiner:
         """True if the last accepted line continues the entry only in case that a frame follows."""
         return self._trace is _TracePart.MESSAGE and self._free_lines > 0
 
+    @property
+    def is_within_secret(self) -> bool:
+        """True if the next line may continue a private key, or a value that Rich has wrapped."""
+        is_in_key = self._has_key and bool(_BASE64.match(self._previous.strip()))
+        return is_in_key or _begins_key(self._previous) or bool(self._open_member)
+
     def accepts(self, text: str, has_time: bool, *, follows_blank: bool) -> bool:
         """Return True if the line continues the entry."""
         self._follows_blank = follows_blank
@@ -241,7 +247,7 @@ class LineJoiner:
 
     def _continues(self, text: str, has_time: bool) -> bool:
         start = _start_of(text)
-        if (self._has_key or self._previous.endswith(_KEY_HEADING)) and self._is_key_part(start):
+        if (self._has_key or self._previous.endswith(KEY_HEADING)) and self._is_key_part(start):
             self._has_key = True
             return self._enter(self._trace)  # The key stays joined even if no frame follows.
         if self._count == 1 and _JAVA_LEVEL.match(start) and _JAVA_HEADER.match(self._start):
@@ -296,8 +302,8 @@ class LineJoiner:
         """Return True for the lines of a private key after its heading, up to its END line."""
         line = start.strip()
         previous = self._previous.strip()
-        if previous.endswith(_KEY_HEADING):
-            return "-----BEGIN " in previous and bool(_KEY_START.match(line))
+        if previous.endswith(KEY_HEADING):
+            return _begins_key(previous) and bool(_KEY_START.match(line))
         follows_inner_line = bool(_KEY_INNER_LINE.match(previous))
         if line.startswith("-----END "):
             return bool(_BASE64.match(previous))
@@ -458,10 +464,16 @@ def possible_second_parts(texts: Sequence[str]) -> set[int]:
 
 
 def is_trace_line(text: str) -> bool:
-    """Return True for the heading of a stack trace, and for a frame."""
+    """Return True for the heading of a stack trace or a private key, and for a frame."""
+    if _begins_key(text):
+        return True
     start = text[:_EXAMINED_CHARS]
     signs = (_PYTHON, _FRAME, _GOROUTINE, _RUST, _ELIXIR, _RUBY_FRAME)
     return start.startswith(_OTHER_TRACE_STARTS) or any(sign.match(start) for sign in signs)
+
+
+def _begins_key(text: str) -> bool:
+    return text.endswith(KEY_HEADING) and "-----BEGIN " in text
 
 
 def _begins_event(start: str, has_time: bool) -> bool:

@@ -6,9 +6,13 @@ from operator import add
 from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
-from millstream_server.logs.entries.long_json import JSON_LINE_BYTES_MAX
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER_BYTES, piece_length, split_point
+from millstream_server.logs.fields.split_lines import (
+    SPLIT_HEADER_BYTES,
+    WHOLE_LINE_BYTES_MAX,
+    piece_length,
+    split_point,
+)
 
 _DETECTION_BYTES = 64
 # Concatenated files have byte-order marks inside, and a truncated file may start with zeros.
@@ -23,8 +27,8 @@ class NumberedLines(NamedTuple):
 
 
 class LineSplitter:
-    """Holds the unfinished last line, and returns it in pieces if it exceeds ``bytes_max``. A line
-    of JSON must also exceed ``JSON_LINE_BYTES_MAX``."""
+    """Holds the unfinished last line, and returns it in pieces of ``bytes_max`` once it exceeds
+    ``WHOLE_LINE_BYTES_MAX``."""
 
     def __init__(
         self,
@@ -54,6 +58,7 @@ class LineSplitter:
         """Return the lines that ``data`` completes."""
         held = self._held
         searched = max(0, len(held) - 3)
+        was_long = len(held) > self._bytes_max + 4
         held += data
         lines = NumberedLines([], [])
         if self.encoding is None:
@@ -62,9 +67,10 @@ class LineSplitter:
             self.encoding = encoding_of(bytes(held), self._declared)
         if held.find(b"\n", searched) >= 0:
             self._take_lines("\n", self.encoding, lines)
-        if len(held) > self._bytes_max + 4:
+            was_long = False
+        if len(held) > self._bytes_max + 4 and held.find(b"\r", searched if was_long else 0) >= 0:
             self._take_lines("\r", self.encoding, lines)
-        while len(held) > self._bytes_max + 4 and not self._waits_for_json(self.encoding):
+        while len(held) > self._bytes_max + 4 and self._must_split():
             self._take(self._piece_bytes(self.encoding), self.encoding, lines)
             offset = lines.offsets[-1]
             text = lines.texts[-1]
@@ -83,11 +89,8 @@ class LineSplitter:
             self._take(len(self._held), self.encoding, lines)
         return lines
 
-    def _waits_for_json(self, encoding: str) -> bool:
-        if len(self._held) > JSON_LINE_BYTES_MAX or self.offset in self.split_ids:
-            return False
-        start = self._held[:_DETECTION_BYTES].decode(encoding, "replace")
-        return start.lstrip(_PADDING).startswith("{")
+    def _must_split(self) -> bool:
+        return len(self._held) > WHOLE_LINE_BYTES_MAX or self.offset in self.split_ids
 
     def _take_lines(self, ending: str, encoding: str, lines: NumberedLines) -> None:
         separator = ending.encode(encoding)

@@ -1,17 +1,14 @@
 """Lets a line of JSON keep its time, although it is stored in pieces.
 
-No piece is valid JSON, and some loggers write the time after the message. Such a line is therefore
-held longer than others, and read as a whole before it is split. If even that is not enough, only
-its first members can supply the time.
+No piece is valid JSON, so a line is read as a whole before it is split. If it is too long to hold,
+only its first members can supply the time.
 """
 
 import re
 
 from millstream_server.logs.formats.json_flaws import JSON_STRING
 
-#: An unfinished line of JSON is held up to this size. Reading it is one step of the event loop.
-JSON_LINE_BYTES_MAX = 4 * 1024 * 1024
-#: The members of a longer line are searched within this length.
+#: The members of such a line are searched within this length.
 LEADING_CHARS_MAX = 16 * 1024
 _TOKEN = re.compile(rf"{JSON_STRING}|[{{}}\[\],]")
 

@@ -126,6 +126,11 @@ class _EntryDraft:
         self.time_ms = time_ms
         self.arrived_ms = now_ms
 
+    @property
+    def is_within_secret(self) -> bool:
+        """True if a mask could miss the next line without the earlier ones."""
+        return self.joiner is not None and self.joiner.is_within_secret
+
     def unwrap(self, wrapped: UnwrappedLine) -> None:
         """Replace the only line by the container's line that it holds."""
         self.stream = wrapped.stream
@@ -419,7 +424,8 @@ class EntryReader:
         text = line.lines[0]
         for sender in list(self._traces):
             draft = self._open.get(sender)
-            if not (draft and _are_close(draft, line)) or len(self._traces) > _TRACES_MAX:
+            may_continue = draft and (_are_close(draft, line) or draft.is_within_secret)
+            if not may_continue or len(self._traces) > _TRACES_MAX:
                 self._open.pop(sender, None)
                 self._traces.remove(sender)
         envelope = envelope_of(text)
@@ -533,7 +539,9 @@ class EntryReader:
         ):
             return False
         size = draft.size + len(draft.blank_lines) + 1 + line.size
-        if size > self._bytes_max or line.split_id:
+        # An entry that ends within a secret is better split, because a mask then sees all of it.
+        is_full = size > self._bytes_max and not draft.is_within_secret
+        if is_full or line.split_id:
             return False
         has_time = self._states_time(line)
         if has_time and surely_starts_entry(text):

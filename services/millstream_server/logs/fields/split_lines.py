@@ -7,6 +7,9 @@ from secrets import token_hex
 from millstream.logging.cut_points import VALUE_LENGTH_MAX, cut_points
 from millstream.record.reserved_headers import SPLIT_HEADER, SPLIT_ID
 
+#: An unfinished line is held up to this size, so that its time and its secrets are found in the
+#: whole line. Its pieces fit into one batch, and reading it is one step of the event loop.
+WHOLE_LINE_BYTES_MAX = 8 * 1024 * 1024
 _ID_DIGITS = 16
 #: The size of the header's name and value.
 SPLIT_HEADER_BYTES = len(SPLIT_HEADER) + _ID_DIGITS

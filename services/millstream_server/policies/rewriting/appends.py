@@ -20,11 +20,13 @@ from millstream_server.policies.rewriting.decisions import DecidedRows, decide_r
 from millstream_server.policies.rewriting.messages import (
     RewriteResult,
     RuleCount,
+    SplitStage,
     TopicRules,
 )
 from millstream_server.policies.rewriting.records.columnar import ColumnarRecords
 from millstream_server.policies.rewriting.records.compacted import CompactedRecords
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
+from millstream_server.policies.rewriting.records.joined import JoinedLines, split_lines_in
 from millstream_server.policies.rewriting.records.listed import ListedRecords
 from millstream_server.policies.rewriting.records.typed import TypedRecords
 from millstream_server.policies.rewriting.records.typed_parts import PartFinder, TypedPart
@@ -86,10 +88,18 @@ def _rewritten(
 ) -> list[RewriteResult]:
     sent = list(_decoded(appends))
     batches = [batch for own in sent for batch in own]
+    lines: list[range] = []
+    if rules.split_stage is SplitStage.SENT:
+        lines = [rows for batch in batches for rows in split_lines_in(batch.decoded)]
+    if lines and len(appends) > 1:  # The others need not be read as a list.
+        return [result for own in appends for result in rewrite_appends(rules, [own], schemas)]
     finder = PartFinder(schemas, needs_unregistered=rules.masks_fields)
     finder.read(batch.decoded for batch in batches)
-    read_with = partial(_records_of, rules, batches, finder.parts, may_grow=may_grow)
+    read_with = partial(
+        _records_of, rules, batches, finder.parts, may_grow=may_grow, needs_list=bool(lines)
+    )
     records = read_with(ParserSet.decode(rules.parsers))
+    joined = JoinedLines(records, lines) if lines and isinstance(records, ListedRecords) else None
     events = read_with(ONLY_EVENTS) if rules.reads_events else None
     unregistered = finder.unregistered
     if isinstance(records, CompactedRecords):
@@ -97,10 +107,11 @@ def _rewritten(
     decided = decide_rows(rules, records, events, unregistered)
     if not (decided.affected or decided.rejected or decided.passed):
         return [RewriteResult()] * len(sent)
+    is_stored = joined.split_again(decided) if joined else decided.is_kept
     is_changed = _in_any([*decided.affected.values(), *decided.rejected.values()], len(records))
     is_rejected = _in_any(list(decided.rejected.values()), len(records))
     changed = [batch.decoded.header for batch in batches if any(is_changed[batch.rows])]
-    rebuilt = dict(zip(changed, records.rebuilt(changed, decided.is_kept), strict=True))
+    rebuilt = dict(zip(changed, records.rebuilt(changed, is_stored), strict=True))
     value_sizes = records.value_sizes()
     is_error = removed_errors(records, decided.is_kept)
     results = []
@@ -127,6 +138,7 @@ def _records_of(
     parsers: ParserSet,
     *,
     may_grow: bool,
+    needs_list: bool,
 ) -> TaskRecords:
     decoded = [batch.decoded for batch in batches]
     if parts or rules.is_compacted:
@@ -136,7 +148,7 @@ def _records_of(
         )
     size_bytes = sum(batch.size_bytes for batch in decoded)
     is_large = batches[-1].rows.stop > _LISTED_RECORDS_MAX or size_bytes > _LISTED_BYTES_MAX
-    form = ColumnarRecords if is_large else ListedRecords
+    form = ColumnarRecords if is_large and not needs_list else ListedRecords
     return form(rules.topic, parsers, decoded, may_grow=may_grow, is_log_topic=rules.is_log_topic)
 
 

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from millstream.logging.shortening import MARK
 from millstream.record.dead_letters import ORIGIN_HEADERS
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
@@ -129,6 +130,7 @@ def _masked_by(
         is_selected |= _matching(condition, records, among & records.with_schema())
     if stage is not SplitStage.KEPT:
         is_selected[list(_pieces(records, among & ~is_selected, stage))] = True
+        is_selected |= among & records.containing(MARK.encode())  # Its sender has shortened it.
     return is_selected
 
 

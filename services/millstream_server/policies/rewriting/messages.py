@@ -41,13 +41,16 @@ class PolicyRule(Struct, frozen=True):
 class SplitStage(IntEnum):
     """The origin of the records that have a split id."""
 
-    #: Their sender has split them, so no policy has seen their whole lines.
+    #: Their sender has split them, so no policy has seen their whole lines. The pieces in one
+    #: batch are joined, but the line may have more.
     SENT = 0
     #: They are whole lines, with the ids under which this broker is about to split them.
     WHOLE = 1
     #: A broker has applied the policies to the whole line of every record, and has kept it. This
     #: includes a shortened span, which has no id, and may have lost the text that spared it.
     KEPT = 2
+    #: Like ``SENT``, for single records in any order, which are not joined.
+    SINGLE = 3
 
 
 class TopicRules(Struct, frozen=True):

@@ -26,7 +26,7 @@ from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.shipper.delivery.report import ShipReport
 
 _FOREVER = 2**53
-_RECORD_BYTES_DEFAULT = 1024 * 1024
+RECORD_BYTES_DEFAULT = 1024 * 1024
 _PENDING_BYTES_DEFAULT = 16 * 1024 * 1024
 _PENDING_PORTIONS_MAX = 4096
 _ENTRY_BYTES_MIN = 64
@@ -75,7 +75,7 @@ class EntrySender:
     def __init__(self, invocation: Invocation, topic: str, report: ShipReport) -> None:
         #: Identifies the cluster and the topic, even across new addresses and recreation.
         self.destination = ""
-        self.record_bytes_max = _RECORD_BYTES_DEFAULT
+        self.record_bytes_max = RECORD_BYTES_DEFAULT
         self._topic = topic
         self._report = report
         self._dry_run = invocation.dry_run
@@ -194,7 +194,7 @@ class EntrySender:
             )
         self.destination = f"{topic}/{info.topic_id.hex()}"
         self.record_bytes_max = min(
-            int(configs.get("max.message.bytes", _RECORD_BYTES_DEFAULT)),
+            int(configs.get("max.message.bytes", RECORD_BYTES_DEFAULT)),
             request_bytes_max(self._producer),
         )
 

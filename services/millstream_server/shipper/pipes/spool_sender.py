@@ -5,7 +5,9 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields
+from functools import partial
 from itertools import repeat
+from operator import attrgetter
 from time import monotonic, sleep
 
 from millstream import PermissionDeniedError, ProducerConfig
@@ -21,7 +23,10 @@ from millstream_server.cli.invocation.failures import EXIT_FAILED, EXIT_OK, Usag
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.reader import TextEntry
+from millstream_server.logs.entries.rejoining import with_whole_lines
+from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.shipper.delivery.options import ShipOptions
+from millstream_server.shipper.pipes.long_lines import split_long_lines
 from millstream_server.shipper.pipes.run_marker import RunMarker
 from millstream_server.shipper.pipes.stop_signals import StopSignals
 
@@ -81,6 +86,9 @@ class SpoolSender:
 
     def send(self, entries: Sequence[TextEntry], headers: Headers = ()) -> None:
         """Write entries to the spool. This blocks while the spool is full."""
+        if any(map(split_ids_in, set(map(attrgetter("headers"), entries)))):
+            runs = with_whole_lines(entries)
+            entries = [each for run in runs for each in (run if isinstance(run, list) else [run])]
         self._count += len(entries)
         if self._invocation.dry_run or not entries:
             return
@@ -225,4 +233,5 @@ def _shipper_config(
         memory_bytes=_MEMORY_BYTES,
         spool=options.state_folder / "spool",
         spool_bytes=spool_bytes,
+        split=partial(split_long_lines, options.topic),
     )

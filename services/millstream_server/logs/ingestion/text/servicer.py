@@ -11,6 +11,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, TextEntry
+from millstream_server.logs.entries.rejoining import with_whole_lines
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.fields.split_lines import kept_split_id, pieces_of, split_ids_in
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
@@ -18,7 +19,6 @@ from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.shared_batches import SharedBatches
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
-from millstream_server.logs.ingestion.text.rejoining import with_whole_lines
 from millstream_server.logs.ingestion.text.slices import entries_by_slice
 from millstream_server.logs.ingestion.whole_lines import WholeLine
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter

@@ -118,6 +118,13 @@ class ColumnarRecords:
         headers = self._selection(np.ones(len(self), bool)).headers
         return reduce(and_, map(headers.having, names))
 
+    def containing(self, text: bytes) -> Booleans:
+        """Return the rows whose value contains some bytes."""
+        values = self._sent[schema.VALUE]
+        if text not in bytes(strings_of(values).data):
+            return np.zeros(len(self), bool)
+        return np.array([text in value for value in listed(values, b"")])
+
     def with_split_header(self, among: Booleans) -> dict[int, ParsedLine]:
         """Return the selected lines that have a header named ``SPLIT_HEADER``, by their rows."""
         if not self._may_have_header(SPLIT_HEADER):

@@ -55,6 +55,9 @@ class TaskRecords(Protocol):
     def having_headers(self, names: Sequence[str]) -> Booleans:
         """Return the rows that have a header with each of these names."""
 
+    def containing(self, text: bytes) -> Booleans:
+        """Return the rows whose value contains some bytes."""
+
     def with_split_header(self, among: Booleans) -> dict[int, ParsedLine]:
         """Return the selected lines that have a header named ``SPLIT_HEADER``, by their rows."""
 

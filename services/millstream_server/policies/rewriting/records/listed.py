@@ -101,6 +101,10 @@ class ListedRecords:
         wanted = {name.encode() for name in names}
         return np.array([wanted <= dict(record.headers).keys() for record in self._sent])
 
+    def containing(self, text: bytes) -> Booleans:
+        """Return the rows whose value contains some bytes."""
+        return np.array([text in (record.value or b"") for record in self._sent])
+
     def with_split_header(self, among: Booleans) -> dict[int, ParsedLine]:
         """Return the selected lines that have a header named ``SPLIT_HEADER``, by their rows."""
         if not self._may_have_header(SPLIT_HEADER):
@@ -129,6 +133,16 @@ class ListedRecords:
                 self._masked[row] = after
                 found.is_changed[row] = True
         return found
+
+    def masked_value(self, row: int) -> bytes:
+        """Return a row's value after the masks so far."""
+        return self._masked[row].value or b""
+
+    def replace_value(self, row: int, value: bytes, *, as_sent: bool) -> None:
+        """Change the value to store, and with ``as_sent`` also the one that conditions read."""
+        self._masked[row] = self._masked[row]._replace(value=value)
+        if as_sent:
+            self._sent[row] = self._masked[row]
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""

@@ -41,7 +41,8 @@ def test_a_secret_stays_whole_inside_a_value_that_exceeds_a_piece():
 
 
 @pytest.mark.parametrize(("encoding", "width"), [("utf-8", 1), ("utf-16", 2)])
-def test_a_secret_stays_whole_in_a_line_that_has_not_ended_yet(encoding, width):
+def test_a_secret_stays_whole_in_a_line_that_has_not_ended_yet(encoding, width, monkeypatch):
+    monkeypatch.setattr("millstream_server.logs.entries.lines.WHOLE_LINE_BYTES_MAX", 0)
     limit = (ENTRY_BYTES_MAX - SPLIT_HEADER_BYTES) // width
     before = filled(limit - 40).ljust(limit - len('"password": "ZZ, ZZ') - 1, ".")
     line = f"{before} {QUOTED.text} {filled(100_000)}"

@@ -8,8 +8,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from millstream_server.logs.entries import cut_lines
-from millstream_server.logs.entries.long_json import JSON_LINE_BYTES_MAX
 from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.fields.split_lines import WHOLE_LINE_BYTES_MAX
 from tests.fakes.stack_traces import FAILURES
 
 NOW = "2026-01-10T00:00:00Z"
@@ -362,6 +362,7 @@ def test_a_character_that_the_runtime_has_cut_arrives_whole(wrap):
 @pytest.mark.parametrize("wrap", [None, raw_cri, raw_docker])
 def test_the_pieces_of_a_line_keep_their_id_wherever_reading_resumes(wrap, monkeypatch):
     monkeypatch.setattr(cut_lines, "_HELD_BYTES_MAX", 100_000)
+    monkeypatch.setattr("millstream_server.logs.entries.lines.WHOLE_LINE_BYTES_MAX", 0)
     line = "green 茶,".encode() * (60_000 if wrap else 250_000)
     data = in_parts(wrap, line, 16_384) + wrap(b"after", False) if wrap else line + b"\nafter\n"
     reader, entries, places = EntryReader(split_seed="seed"), [], {}
@@ -402,7 +403,7 @@ def test_all_pieces_of_a_long_line_have_its_time(template, step, encoding):
 
 def test_a_json_line_that_is_too_long_to_hold_has_the_time_among_its_first_members():
     earlier = {"order": {"time": "2020-01-01T00:00:00Z", "items": [1, 2]}, "note": 'a "}, b'}
-    line = json.dumps({**earlier, "time": OWN, "message": "word " * (JSON_LINE_BYTES_MAX // 4)})
+    line = json.dumps({**earlier, "time": OWN, "message": "word " * (WHOLE_LINE_BYTES_MAX // 4)})
     entries = read(f"{line}\n", 100_000)
     assert "".join(entry.value.decode() for entry in entries) == line
     assert {entry.timestamp_ms for entry in entries} == {ms(OWN)}

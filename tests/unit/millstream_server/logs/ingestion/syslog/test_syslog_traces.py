@@ -65,3 +65,11 @@ def test_messages_without_a_trace_are_not_parsed(monkeypatch):
     monkeypatch.delattr(traces, "envelope_of")
     records = [record(f"ERROR failed at step {number}") for number in range(100)]
     assert joined(records, 30) == records
+
+
+@pytest.mark.parametrize("step", [1, 1000])
+def test_the_messages_of_a_private_key_are_joined_so_that_a_mask_finds_its_last_line(step):
+    body = f"{'M' * 64}\n{'a' * 64}\nbGFzdA=="
+    entries = ["up", f"-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----", "done"]
+    records = list(map(record, "\n".join(entries).split("\n")))
+    assert joined(records, step) == list(map(record, entries))

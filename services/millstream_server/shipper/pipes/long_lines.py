@@ -1,0 +1,42 @@
+"""Splits the long lines of a pipe just before they are sent.
+
+The spool holds each line whole, so that all its pieces reach the leader in one batch, and because
+the topic's limit is unknown while the cluster is unavailable.
+"""
+
+from operator import attrgetter
+
+from millstream import Producer
+from millstream.logging.line import Line
+from millstream.record.reserved_headers import SPLIT_HEADER
+from millstream.shared.tooling.producers import request_bytes_max, topic_configs
+from millstream_server.logs.entries.containers import headers_bytes
+from millstream_server.logs.entries.split_ids import SplitIds
+from millstream_server.logs.fields.split_lines import pieces_of, split_ids_in
+from millstream_server.shipper.delivery.sender import RECORD_BYTES_DEFAULT
+
+_METADATA_WAIT_MS = 1000
+
+
+def split_long_lines(topic: str, lines: list[Line], producer: Producer) -> list[list[Line]] | None:
+    """Return the records of each line, or None if no line is nearly too long."""
+    configs = topic_configs(producer, topic, _METADATA_WAIT_MS)
+    topic_bytes_max = int(configs.get("max.message.bytes", RECORD_BYTES_DEFAULT))
+    bytes_max = min(topic_bytes_max, request_bytes_max(producer))
+    if max(map(len, map(attrgetter("value"), lines))) <= bytes_max // 2:
+        return None
+    return [_records_of(line, bytes_max) for line in lines]
+
+
+def _records_of(line: Line, bytes_max: int) -> list[Line]:
+    if len(line.value) <= _space(line, bytes_max):
+        return [line]
+    if not split_ids_in(line.headers):
+        split_id = SplitIds(None).at(0).encode()
+        line = line._replace(headers=(*line.headers, (SPLIT_HEADER, split_id)))
+    pieces = pieces_of(line.value, max(_space(line, bytes_max), bytes_max // 2))
+    return [line._replace(value=piece) for piece in pieces]
+
+
+def _space(line: Line, bytes_max: int) -> int:
+    return bytes_max - len(line.key) - headers_bytes(line.headers)

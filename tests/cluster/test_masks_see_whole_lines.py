@@ -1,0 +1,118 @@
+"""A mask sees a whole line, on each route that splits, shortens or groups lines."""
+
+import base64
+import json
+import logging
+import textwrap
+from random import Random
+
+import pytest
+
+from millstream import Admin, NewTopic, Policy, search
+from millstream.logging import MillstreamHandler
+from tests.cluster.test_ship_files import User
+from tests.cluster.uploads import post
+from tests.fakes.journal_folder import JournalFolder
+
+SECRET = "TOPSECRET"
+KEY_BODY = textwrap.wrap(base64.b64encode(b"0" + Random(1).randbytes(2400)).decode(), 64)
+KEY = ["-----BEGIN PRIVATE KEY-----", *KEY_BODY, "-----END PRIVATE KEY-----"]
+
+
+class Site(User):
+    """A topic with a mask, and the routes to it."""
+
+    def prepare(self, record_bytes_max, **mask):
+        self.mask = f"m{self.topic[-8:]}"
+        configs = {"max.message.bytes": str(record_bytes_max)}
+        with Admin(bootstrap_servers=self.node.address) as admin:
+            admin.create_topics([NewTopic(self.topic, 1, configs=configs)])
+            admin.create_policy(Policy(self.mask, self.topic, **mask))
+
+    def by_file(self, lines):
+        self.write("app.log", "".join(f"{line}\n" for line in lines))
+        self.ship("app.log")
+
+    def by_container(self, lines):
+        rows = []
+        for line in lines:
+            starts = range(0, len(line), 16_384)
+            for at in starts:
+                flag = "F" if at == starts[-1] else "P"
+                rows.append(f"2026-01-06T00:00:00Z stdout {flag} {line[at : at + 16_384]}")
+        self.by_file(rows)
+
+    def by_pipe(self, lines):
+        self.write("app.log", "".join(f"{line}\n" for line in lines))
+        state = ["--state-dir", str(self.folder / "state")]
+        with (self.folder / "app.log").open() as file:
+            self.monkeypatch.setattr("sys.stdin", file)
+            self.run("ship", "-", "-t", self.topic, *state)
+
+    def by_journal(self, lines):
+        journal = JournalFolder(self.folder, self.monkeypatch)
+        journal.write(*({"SYSLOG_IDENTIFIER": "cart", "MESSAGE": line} for line in lines))
+        self.run("ship", "--journal", "-t", self.topic, "--state-dir", str(self.folder / "state"))
+
+    def by_http(self, lines):
+        assert post(self.node.address, f"topic={self.topic}", "\n".join(lines).encode())[0] == 200
+
+    def stored(self):
+        hits = search(self.topic, "", bootstrap_servers=self.node.address)
+        return "".join(hit.value.decode() for hit in sorted(hits, key=lambda hit: hit.offset))
+
+
+@pytest.fixture
+def site(shared_node, tmp_path, capsys, monkeypatch):
+    site = Site(shared_node, tmp_path, capsys)
+    site.monkeypatch = monkeypatch
+    return site
+
+
+ROUTES = ["by_file", "by_container", "by_pipe", "by_journal", "by_http"]
+
+
+@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("record_bytes_max", [2_000, 2**20])
+def test_a_field_that_exceeds_a_record_is_masked_whole(site, route, record_bytes_max):
+    site.prepare(record_bytes_max, mask_fields="session", where="state=paid")
+    value = f"{SECRET} " * (record_bytes_max // 4)
+    line = json.dumps({"session": value, "state": "paid"})
+    getattr(site, route)(["first", line, "last"])
+    stored = site.stored()
+    assert stored.count(SECRET) == 0
+    assert all(text in stored for text in ("first", f"MASKED-{site.mask}", "paid", "last"))
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_an_expression_matches_across_the_cuts_of_many_lines(site, route):
+    site.prepare(2_000, mask_regexes="the coupon of ann (TOP[A-Z]+)")
+    lines = [f"{'x' * size} " + f"the coupon of ann {SECRET} " * 150 for size in range(1, 40)]
+    getattr(site, route)(lines)
+    stored = site.stored()
+    assert stored.count(SECRET) == 0
+    assert stored.count(f"the coupon of ann MASKED-{site.mask} ") == 39 * 150
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_a_private_key_that_exceeds_a_record_is_masked_whole(site, route):
+    site.prepare(2_000, mask="api-key")
+    getattr(site, route)(["first", *KEY, "last"])
+    stored = site.stored()
+    assert [line for line in KEY_BODY if line in stored] == []
+    assert "last" in stored
+
+
+@pytest.mark.parametrize("extra", [{}, {f"field{n}": "x" * 40 for n in range(200)}])
+def test_a_mask_ignores_a_condition_that_the_logging_handler_may_have_left_out(site, extra):
+    site.prepare(2_000, mask_regexes=SECRET, where="paid")
+    padding = "" if extra else "green tea " * 500
+    handler = MillstreamHandler(
+        site.topic, bootstrap_servers=site.node.address, spool=False, flush_timeout=60
+    )
+    fields = {"msg": f"{SECRET} {padding}paid {padding}" if padding else SECRET}
+    handler.handle(logging.makeLogRecord(fields | extra | {"state": "paid" if extra else ""}))
+    handler.close()
+    stored = site.stored()
+    assert f"MASKED-{site.mask}" in stored
+    assert "paid" not in stored
