@@ -9,7 +9,7 @@ from types import FrameType
 
 from millstream_server.runtime.system.memory import collect_garbage_rarely, skip_first_collection
 
-_LIBRARIES = ("typer", "rich", "yaml", "cramjam", "msgspec", "structlog")
+_LIBRARIES = ("typer", "rich", "ruamel", "tomlkit", "cramjam", "msgspec", "structlog")
 
 
 def main() -> int:
