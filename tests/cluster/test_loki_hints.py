@@ -99,6 +99,11 @@ def test_a_tenant_whose_otlp_logs_are_in_another_topic_is_warned(address):
     assert "ignore X-Scope-OrgID" in warning
 
 
+@pytest.mark.parametrize("query", [SHOP, '{k8s_namespace_name="prod"}'])
+def test_no_warning_reveals_the_lines_of_another_tenant(address, query):
+    assert not warnings_of(address, query, {"X-Scope-OrgID": "parsed"})
+
+
 @pytest.mark.parametrize(
     ("query", "name"),
     [

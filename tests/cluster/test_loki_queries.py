@@ -176,19 +176,29 @@ def test_a_query_works_over_http2(address):
         ("*", []),
         ("[t", []),
         ("other|team", ["long"]),
-        ("fake", ["long", "shop"]),
+        ("fake", ["shop"]),
+        ("", ["shop"]),
+        ("fake|team", ["long", "shop"]),
     ],
 )
 def test_tenants_select_topics(address, tenants, apps):
     assert get(address, "label/app/values", {"X-Scope-OrgID": tenants}).data == apps
 
 
-def test_the_tenant_fake_pushes_to_the_default_topic_and_queries_all_tenants(address):
+def test_the_tenant_fake_pushes_to_the_default_topic_and_reads_only_that(address):
     fake, past = {"X-Scope-OrgID": "fake"}, at(-8 * 3600)
     for headers in (fake, {"X-Scope-OrgID": "team"}):
         push(address, "old", [[past, "line"]], headers)
     reply = get(address, "label/topic/values", fake, query='{app="old"}', start=0)
-    assert reply.data == ["logs", "logs.team"]
+    assert reply.data == ["logs"]
+    assert get(address, "query_range", fake, query='{topic="logs.team"}', start=0).lines == []
+
+
+def test_a_client_cannot_add_a_tenant_header_to_that_of_its_proxy(address):
+    url = f"http://{address}/loki/api/v1/label/app/values"
+    headers = ["-H", "X-Scope-OrgID: other", "-H", "X-Scope-OrgID: team"]
+    command = [installed("curl", "curl"), "-sS", "--noproxy", "*", *headers, url]
+    assert b"send this header only once" in subprocess.check_output(command)
 
 
 @pytest.mark.parametrize(
@@ -222,7 +232,8 @@ def test_using_topic_after_a_parser_gives_a_warning(grafana, route, query, warns
         ("query_range", {"query": 'rate({app="shop"} | json [5m])'}, 400, "__error__"),
         ("index/shards", {}, 404, "'index/shards'"),
         ("push/loki/api/v1/push", {}, 404, "only the broker's address"),
-        ("labels", {"headers": {"X-Scope-OrgID": "fake|team"}}, 400, "X-Scope-OrgID"),
+        ("labels", {"headers": {"X-Scope-OrgID": "|team"}}, 400, "X-Scope-OrgID"),
+        ("labels", {"headers": {"X-Scope-OrgID": "team.failed"}}, 400, "dead letters"),
         ("labels", {"headers": {"X-Scope-OrgID": "a|" * 1000 + "a"}}, 400, "1000 tenants"),
         ("rules", {}, 404, "Grafana-managed"),
     ],

@@ -11,7 +11,7 @@ from tests.cluster.loki_queries import get
 
 NOW = time.time_ns()
 ID = "__tenant_id__"
-LINES = {"a": ["a"], "b": ["b", "bb"], "c": ["c"]}
+LINES = {"a": ["a"], "b": ["b", "bb"], "c": ["c"], "fake": ["f"], "logs": ["l", "ll"]}
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +59,16 @@ def test_a_metric_query_selects_and_groups_by_tenant(ask, query, expected):
     assert [(labels, value) for labels, (_, value) in reply.result("vector")] == [
         ({ID: tenant} if tenant else {}, value) for tenant, value in expected.items()
     ]
+
+
+@pytest.mark.parametrize("stage", ["", "| drop topic"])
+def test_the_default_topic_has_the_tenant_fake(ask, stage):
+    headers = {"X-Scope-OrgID": "logs|fake"}
+    query = f'sum by ({ID}) (count_over_time({{job="j"}} {stage} [5m]))'
+    series = ask("query", headers=headers, query=query).result("vector")
+    assert {labels[ID]: value for labels, (_, value) in series} == {"fake": "1", "logs": "2"}
+    assert ask(f"label/{ID}/values", headers=headers).data == ["fake", "logs"]
+    assert ask("query_range", headers=headers, query=f'{{{ID}="fake"}}').lines == ["f"]
 
 
 def test_lists_and_volumes_know_the_tenants(ask):

@@ -113,7 +113,7 @@ def replies_of_all_routes(ask, selector, headers):
 def test_naming_a_forbidden_topic_or_tenant_is_denied(token, ask, name):
     denial = f"User:reader does not have the permission READ on topic 'logs.{name}'\n"
     for selector, tenants in ((f'{{topic="logs.{name}"}}', ""), (ALL, name), (ALL, f"open|{name}")):
-        headers = bearer(token) | {"X-Scope-OrgID": tenants}
+        headers = bearer(token) | ({"X-Scope-OrgID": tenants} if tenants else {})
         for reply in replies_of_all_routes(ask, selector, headers):
             assert (reply.status, reply.text) == (403, denial)
 

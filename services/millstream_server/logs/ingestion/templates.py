@@ -36,11 +36,6 @@ def key_of(template: str, attributes: Mapping[str, bytes | None]) -> bytes | Non
     return key or None
 
 
-def names_tenant(header: str) -> bool:
-    """True unless ``X-Scope-OrgID`` is empty, or has Loki's name for the absence of tenants."""
-    return header not in ("", "fake")
-
-
 def check_key_template(template: str) -> str:
     """Validate a key template and return it. Raises ValueError."""
     if re.search(rb"[{}]", key_of(template, {}) or b""):

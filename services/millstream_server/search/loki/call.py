@@ -31,7 +31,6 @@ _Handler = Callable[[QueryContext, Parameters], Awaitable[Parts]]
 
 _VALUES = re.compile(r"(label|detected_field)/([^/]{1,1024})/values")
 _LIST_LENGTH_NS = 6 * HOUR_NS
-_NO_TENANT = ("", "fake")
 _ALTERNATIVES = {
     "delete": "delete lines with 'millstream erase'",
     "rules": "use Grafana-managed alert rules or 'millstream alert'",
@@ -73,15 +72,15 @@ async def query_loki(
 
 
 def _tenants_of(header: str) -> tuple[str, ...]:
-    if header in _NO_TENANT:
+    if not header:
         return ()
     if header.count("|") >= ENTRIES_MAX:
         raise LogQLError(f"X-Scope-OrgID: a query can have at most {ENTRIES_MAX} tenants")
     tenants = tuple(map(str.strip, header.split("|")))
-    if any(tenant in _NO_TENANT for tenant in tenants):
+    if "" in tenants:
         raise LogQLError(
-            "X-Scope-OrgID: a list of tenants cannot have 'fake' or an empty name; omit the header "
-            "to query all log topics"
+            "X-Scope-OrgID: a list of tenants cannot have an empty name; omit the header to query "
+            "all log topics"
         )
     return tenants
 

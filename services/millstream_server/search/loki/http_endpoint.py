@@ -4,6 +4,7 @@ import grpc
 
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.text.tenants import DEFAULT_TENANT
 from millstream_server.runtime.transport.exchange import HttpRequest
 from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
@@ -29,10 +30,23 @@ def request_of(request: HttpRequest, body: bytes = b"") -> bytes:
     return QueryLokiRequest(
         route=path_of(request).removeprefix(PREFIX),
         parameters=b"&".join((body, request.path.partition(b"?")[2])),
-        tenants=fields.get(b"x-scope-orgid", b"").decode("latin-1"),
+        tenants=_tenants_in(request),
         categorize_labels=b"categorize-labels"
         in fields.get(b"x-loki-response-encoding-flags", b""),
     ).SerializeToString()
+
+
+def _tenants_in(request: HttpRequest) -> str:
+    """Return ``X-Scope-OrgID``. Only a query without it covers all tenants, so an empty header
+    names the default tenant, as in a push. Raises ServiceError."""
+    headers = {
+        value.decode("latin-1") or DEFAULT_TENANT
+        for name, value in request.fields
+        if name == b"x-scope-orgid"
+    }
+    if len(headers) > 1:  # A client may have added one to that of its proxy.
+        raise ServiceError(Reason.INVALID_REQUEST, "X-Scope-OrgID: send this header only once")
+    return headers.pop() if headers else ""
 
 
 def respond_error(context: WebContext, status: Status) -> None:

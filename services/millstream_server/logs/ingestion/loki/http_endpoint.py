@@ -16,8 +16,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import PushRequest, too_large
 from millstream_server.logs.ingestion.loki.reports import PushReports
-from millstream_server.logs.ingestion.templates import names_tenant
 from millstream_server.runtime.rpc.requests import BuiltRequest
+from millstream_server.runtime.text.tenants import topic_of_tenant
 from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
@@ -89,7 +89,7 @@ class PushTranslation:
 
 
 def _topic_of(tenant: str) -> str:
-    """Return the topic that ``X-Scope-OrgID`` selects, or nothing for the default topic."""
+    """Return the topic that ``X-Scope-OrgID`` selects. Raises ServiceError."""
     if "|" in tenant:
         raise ServiceError(Reason.INVALID_REQUEST, "X-Scope-OrgID must name one tenant in a push")
-    return f"logs.{tenant}" if names_tenant(tenant) else ""
+    return topic_of_tenant(tenant)

@@ -10,7 +10,7 @@ from msgspec import Struct
 from millstream_metadata.image import Image
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.templates import names_tenant
+from millstream_server.runtime.text.tenants import names_tenant
 
 
 class TraceTopic(Struct, frozen=True):

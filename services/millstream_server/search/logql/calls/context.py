@@ -3,8 +3,8 @@
 from msgspec import Struct, field
 
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.tenants import topic_of_tenant
 from millstream_server.search.logql.rewrites.runnable import runnable
-from millstream_server.search.logql.rewrites.tenant_label import TENANT_PREFIX
 from millstream_server.search.logql.syntax.tree import Matcher, Query
 from millstream_server.search.service import Searches
 
@@ -14,7 +14,7 @@ class QueryContext(Struct, frozen=True):
 
     searches: Searches
     caller: Caller
-    #: If there are any, the query covers only the topic ``logs.NAME`` of each tenant.
+    #: If there are any, the query covers only the topic of each tenant.
     tenants: tuple[str, ...] = ()
     #: The time of the request, which is ``now`` in templates.
     now_ns: int = 0
@@ -34,8 +34,8 @@ class QueryContext(Struct, frozen=True):
 
     @property
     def tenant_topics(self) -> list[str]:
-        """The topic of each tenant."""
-        return [TENANT_PREFIX + tenant for tenant in self.tenants]
+        """The topic of each tenant. Raises ServiceError."""
+        return list(map(topic_of_tenant, self.tenants))
 
     @property
     def has_tenant_label(self) -> bool:

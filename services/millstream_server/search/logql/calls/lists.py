@@ -14,9 +14,10 @@ import msgspec
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.loki.streams import TOPIC
+from millstream_server.runtime.text.tenants import tenant_of_topic
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import covering_ms, run_aggregation
-from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, TENANT_PREFIX
+from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.streams.merge import StreamTotals
 
@@ -47,7 +48,7 @@ async def label_values(
     """Return the sorted values of a label in the selected streams, or in all streams."""
     if name == TENANT_ID and context.has_tenant_label:
         topics, warnings = await label_values(context, TOPIC, selector, times_ns)
-        return [topic.removeprefix(TENANT_PREFIX) for topic in topics], warnings
+        return sorted(map(tenant_of_topic, topics)), warnings
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_VALUE, label=name)
     totals, warnings = await listed(context, listing, [selector], times_ns)
     return await _sorted(totals.items, str), warnings

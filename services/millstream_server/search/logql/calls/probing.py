@@ -1,16 +1,16 @@
 """Runs the probes of ``hints`` after a query, and returns their warnings.
 
-Probes count against the caller's search quota, so they must never run before the query itself.
+Probes count against the caller's search quota, so they must never run before the query itself. They
+read only the query's tenants, because a warning would reveal what another tenant's lines contain.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import partial
 from itertools import islice, repeat
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
+from millstream_server.runtime.text.topic_patterns import ALL_TOPICS, LOG_TOPICS
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.lines import query_lines
@@ -19,11 +19,11 @@ from millstream_server.search.logql.hints.hidden_labels import (
     hidden_label_probes,
     pushed_topic_probes,
 )
-from millstream_server.search.logql.hints.otlp_lines import otlp_probes
+from millstream_server.search.logql.hints.otlp_lines import UNUSED_TENANT_WARNING, otlp_probes
 from millstream_server.search.logql.hints.probe import Probe
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.syntax.selections import selections_in
-from millstream_server.search.logql.syntax.tree import LogQuery, Matcher, Query
+from millstream_server.search.logql.syntax.tree import LogQuery, Query
 from millstream_server.search.results.log_entries import LogEntry
 
 _SAMPLE_LINES = 50
@@ -38,6 +38,8 @@ async def probed_warnings(context: QueryContext, query: Query, times_ns: range) 
     """Return the warnings for a query that has run for these times or steps."""
     if not times_ns:
         return []
+    if context.tenants and not context.matched_selectors and not _has_topic(context, bool):
+        return [UNUSED_TENANT_WARNING]
     warnings = []
     prober = _Prober(context)
     with suppress(TimeoutError):
@@ -70,21 +72,24 @@ def _probes(context: QueryContext, query: Query, times_ns: range) -> Iterator[tu
     """Yield each probe, and the times that it covers."""
     for selection in dict.fromkeys(selections_in(query)):
         times = selection.times_ns(times_ns[0], times_ns[-1])
-        has_lines = selection.query.matchers in context.matched_selectors
         probes = [
             *_topic_probes(context, selection.query),
             *hidden_label_probes(selection),
-            *otlp_probes(selection, context.tenant_topics, has_lines=has_lines),
+            *otlp_probes(selection),
         ]
         yield from zip(probes, repeat(times))
 
 
 def _topic_probes(context: QueryContext, query: LogQuery) -> Iterator[Probe]:
-    return pushed_topic_probes(query, partial(_matches_log_topic, context))
+    return pushed_topic_probes(query, lambda matcher: _has_topic(context, acceptor_for(matcher)))
 
 
-def _matches_log_topic(context: QueryContext, matcher: Matcher) -> bool:
-    return context.searches.has_topics(context.caller, LOG_TOPICS, acceptor_for(matcher))
+def _has_topic(context: QueryContext, accepts: Callable[[str], bool]) -> bool:
+    """True if a topic of the query's tenants, or without tenants a log topic, passes a test."""
+    if not context.tenants:
+        return context.searches.has_topics(context.caller, LOG_TOPICS, accepts)
+    own = set(filter(accepts, context.tenant_topics))
+    return context.searches.has_topics(context.caller, ALL_TOPICS, own.__contains__)
 
 
 class _Prober:
@@ -92,24 +97,23 @@ class _Prober:
 
     def __init__(self, context: QueryContext) -> None:
         self._context = context
-        self._samples: dict[tuple[LogQuery, bool, range], list[LogEntry]] = {}
+        self._samples: dict[tuple[LogQuery, range], list[LogEntry]] = {}
 
     async def warning_of(self, probe: Probe, times: range) -> str:
         """Return the warning of a probe, or an empty text."""
-        entries = await self._sample(probe.query, probe.ignores_tenants, times)
+        entries = await self._sample(probe.query, times)
         warning = await _first_warning(probe, entries)
         if warning or probe.search is None or len(entries) < _SAMPLE_LINES:
             return warning
-        entries = await self._sample(probe.search, probe.ignores_tenants, times)
+        entries = await self._sample(probe.search, times)
         return await _first_warning(probe, entries)
 
-    async def _sample(self, query: LogQuery, ignores_tenants: bool, times: range) -> list[LogEntry]:
-        key = query, ignores_tenants, times
+    async def _sample(self, query: LogQuery, times: range) -> list[LogEntry]:
+        key = query, times
         if key not in self._samples:
             context = self._context
             # The policies of the probe's topics do not belong in the response.
-            tenants = () if ignores_tenants else context.tenants
-            own = QueryContext(context.searches, context.caller, tenants, context.now_ns)
+            own = QueryContext(context.searches, context.caller, context.tenants, context.now_ns)
             try:
                 self._samples[key], _ = await query_lines(
                     own, query, times.start, times.stop, limit=_SAMPLE_LINES, backward=True

@@ -6,15 +6,12 @@ from contextlib import aclosing
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
+from millstream_server.runtime.text.tenants import topic_of_tenant
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.label_uses import LabelUses
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
-from millstream_server.search.logql.rewrites.tenant_label import (
-    TENANT_ID,
-    TENANT_PREFIX,
-    without_matchers_of,
-)
+from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, without_matchers_of
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.selections import Selection
 from millstream_server.search.logql.syntax.tree import LogQuery
@@ -50,7 +47,7 @@ def _selected_tenant_topics(context: QueryContext, query: LogQuery) -> set[str]:
     for matcher in query.matchers:
         if matcher.name == TENANT_ID and context.has_tenant_label:
             tenants = set(filter(acceptor_for(matcher), tenants))
-    return {TENANT_PREFIX + tenant for tenant in tenants}
+    return set(map(topic_of_tenant, tenants))
 
 
 def covering_ms(times_ns: range) -> range:

@@ -20,7 +20,7 @@ from millstream_server.logs.fields.loki.otlp_names import (
     attribute_pairs,
     value_text,
 )
-from millstream_server.logs.fields.loki.streams import ADDED_LABELS, SERVICE_NAME, TOPIC
+from millstream_server.logs.fields.loki.streams import ADDED_LABELS, SERVICE_NAME
 from millstream_server.search.logql.hints.hidden_labels import HISTOGRAM_LABELS
 from millstream_server.search.logql.hints.probe import Probe
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
@@ -35,6 +35,10 @@ _WARNING = (
     "or over gRPC. Those routes store each record as JSON, and ignore X-Scope-OrgID. To get Loki's "
     f"labels and metadata, export to {LOKI_OTLP_PATH}. To query the stored lines, filter resource "
     "attributes after the selector, and use | json for fields such as attributes_NAME."
+)
+UNUSED_TENANT_WARNING = (
+    "This tenant has no lines. OpenTelemetry logs on /v1/logs or over gRPC ignore X-Scope-OrgID, "
+    f"so export them to {LOKI_OTLP_PATH}."
 )
 # The stages run on the event loop, so longer lines are not examined.
 _LINE_LENGTH_MAX = 4096
@@ -83,11 +87,8 @@ class _OtlpLine(msgspec.Struct, forbid_unknown_fields=True):
         return dict(attribute_pairs(self.scope_attributes | fields | self.attributes))
 
 
-def otlp_probes(
-    selection: Selection, tenant_topics: Sequence[str], *, has_lines: bool
-) -> Iterator[Probe]:
-    """Yield the probes for a selection, unless Loki's form could not change its result. Only a
-    selection without lines looks beyond its tenants, where other teams may use the same names."""
+def otlp_probes(selection: Selection) -> Iterator[Probe]:
+    """Yield the probes for a selection, unless Loki's form could not change its result."""
     query = selection.query
     added = tuple(matcher for matcher in query.matchers if matcher.name in ADDED_LABELS)
     others = [matcher for matcher in query.matchers if matcher.name not in ADDED_LABELS]
@@ -98,13 +99,9 @@ def otlp_probes(
     if required:
         # This excludes the streams from Loki's path, which have the attributes as labels.
         unlabelled = tree.LogQuery((*added, tree.Matcher(min(required), "=", "")), sample.stages)
-        yield Probe(unlabelled, _warning_if_otlp, ignores_tenants=not has_lines)
+        yield Probe(unlabelled, _warning_if_otlp)
         return
     is_one_service = any((one.name, one.operator) == (SERVICE_NAME, "=") for one in added)
-    if tenant_topics and is_one_service and not has_lines:
-        elsewhere = tuple(tree.Matcher(TOPIC, "!=", topic) for topic in tenant_topics)
-        outside = tree.LogQuery(sample.matchers + elsewhere, sample.stages)
-        yield Probe(outside, _warning_if_otlp, ignores_tenants=True)
     names = _names_used(selection)
     if names or any(map(_may_need_body, query.stages)):
         # The lines of other services may fill the sample.

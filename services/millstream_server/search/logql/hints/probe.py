@@ -14,7 +14,5 @@ class Probe(Struct, frozen=True):
     query: LogQuery
     #: Returns the warning for one line, or an empty text.
     warning_for: Callable[[LogEntry], str]
-    #: If True, the query covers all readable log topics, even if the request names tenants.
-    ignores_tenants: bool = False
     #: Finds older lines that may call for the warning. It runs if the newest lines do not.
     search: LogQuery | None = None

@@ -1,6 +1,6 @@
 """Provides Loki's label ``__tenant_id__`` to a query of several tenants that names it.
 
-The label is the name of a line's topic without ``logs.``. Its matchers in a selector choose topics,
+The label follows from the name of a line's topic. Its matchers in a selector choose topics,
 in ``calls.searching``. For every other use, a first stage sets the label. That stage runs line by
 line, so the usual sums are instead grouped by ``topic`` and relabelled afterwards.
 """
@@ -11,15 +11,21 @@ from typing import cast
 from msgspec.structs import replace
 
 from millstream_server.logs.fields.loki.streams import TOPIC
+from millstream_server.runtime.text.tenants import (
+    DEFAULT_TENANT,
+    DEFAULT_TENANT_TOPIC,
+    TENANT_PREFIX,
+)
 from millstream_server.search.logql.pipeline.stages import may_change
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.printer import format_query
 
 TENANT_ID = "__tenant_id__"
-#: The topic of a tenant is its name with this prefix.
-TENANT_PREFIX = "logs."
 
-_TEMPLATE = tree.Template(f'{{{{trimPrefix "{TENANT_PREFIX}" .{TOPIC}}}}}')
+_TEMPLATE = tree.Template(
+    f'{{{{if eq .{TOPIC} "{DEFAULT_TENANT_TOPIC}"}}}}{DEFAULT_TENANT}'
+    f'{{{{else}}}}{{{{trimPrefix "{TENANT_PREFIX}" .{TOPIC}}}}}{{{{end}}}}'
+)
 _SET_LABEL = tree.LabelFormat(((TENANT_ID, _TEMPLATE),))
 
 
@@ -86,4 +92,6 @@ def _summed_by_topic(node: tree.VectorAggregation) -> tree.VectorAggregation:
     names = {*node.grouping.names, TOPIC} - {TENANT_ID}
     by_topic = replace(node, grouping=tree.Grouping(tuple(sorted(names))))
     regex = f"{re.escape(TENANT_PREFIX)}(.*)"
-    return replace(node, operand=tree.LabelReplace(by_topic, TENANT_ID, "$1", TOPIC, regex))
+    named = tree.LabelReplace(by_topic, TENANT_ID, "$1", TOPIC, regex)
+    labelled = tree.LabelReplace(named, TENANT_ID, DEFAULT_TENANT, TOPIC, DEFAULT_TENANT_TOPIC)
+    return replace(node, operand=labelled)
