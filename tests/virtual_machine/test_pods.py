@@ -39,6 +39,7 @@ VALUES = {
         "shutdown.timeout.ms": 70000,
     },
     "provisioning": {"topics": [{"name": "orders", "partitions": 1}]},
+    "spread": {"hosts": "preferred"},
 }
 WITH_BACKUP_VOLUME = {
     "extraVolumes": [{"name": "backup", "persistentVolumeClaim": {"claimName": "backup"}}],

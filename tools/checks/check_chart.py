@@ -36,6 +36,7 @@ _TLS = "tls.enabled=true,tls.existingSecret=millstream-tls"
 # A Kustomize folder, its additional components, and the values that describe the same cluster.
 EQUIVALENTS = (
     ("base", (), "shape=separate"),
+    ("base", ("components/shared-hosts",), "shape=separate,spread.hosts=preferred"),
     ("overlays/parallel", (), "shape=separate,podManagementPolicy=Parallel"),
     ("overlays/kafka", (), "shape=separate,kafka.enabled=true"),
     ("overlays/prod-3-tls", (), f"shape=separate,{_TLS}"),

@@ -249,7 +249,7 @@ networkPolicy:
   enabled: true
   # Further NetworkPolicy peers that may connect as clients.
   extraClients: []
-  # The peers that may connect to the admin port, which serves metrics without authentication. Empty: all.
+  # The admin port serves metrics without authentication. It admits namespaces with the label millstream-scraper=true, and these peers.
   scrapers: []
 
 # Parallel or OrderedReady, under which a stuck pod keeps all higher ones from starting. Several metadata nodes always use Parallel.
@@ -267,7 +267,9 @@ podDisruptionBudget:
 
 # How the pods of each StatefulSet are spread: none, preferred or required.
 spread:
-  hosts: preferred
+  # Empty: a new installation requires different hosts for pods with volumes, and an upgrade keeps its placement.
+  # `helm template` cannot see an installed release, so set this in a tool such as Argo CD if your pods share hosts.
+  hosts: ""
   # Use this only if all Kubernetes nodes have the label topology.kubernetes.io/zone.
   zones: none
   # Use each pod's zone as its broker.rack, so that a partition's replicas are in different zones. Needs Kubernetes 1.35.

@@ -68,14 +68,15 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: millstream
-              app.kubernetes.io/component: broker
+      # Each pod needs its own host. With too few hosts, add the component shared-hosts.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: millstream
+                  app.kubernetes.io/component: broker
       initContainers:
         # Leaves a formatted folder as it is.
         - name: format

@@ -24,6 +24,7 @@ DEFAULT_MS = NodeConfig.model_fields["log_retention_ms"].default
 RESOURCES = {
     "/api/v1": {
         "configmaps": "ConfigMap",
+        "nodes": "Node",
         "persistentvolumeclaims": "PersistentVolumeClaim",
         "pods": "Pod",
         "secrets": "Secret",
@@ -54,53 +55,45 @@ def responses(objects):
         found[path] = {
             "groupVersion": path.split("/", 2)[2],
             "resources": [
-                {"name": name, "kind": kind, "namespaced": True} for name, kind in kinds.items()
+                {"name": name, "kind": kind, "namespaced": kind != "Node"}
+                for name, kind in kinds.items()
             ],
         }
         for name, kind in kinds.items():
             items = [item for item in objects if item["kind"] == kind]
-            listing = f"{path}/namespaces/{NAMESPACE}/{name}"
+            scope = "" if kind == "Node" else f"/namespaces/{NAMESPACE}"
+            listing = f"{path}{scope}/{name}"
             found[listing] = {"apiVersion": "v1", "kind": f"{kind}List", "items": items}
             found |= {f"{listing}/{item['metadata']['name']}": item for item in items}
     return found
 
 
 @pytest.fixture
-def upgrade(tmp_path, monkeypatch):
-    """Renders the chart with new values, against an API server with a release of the old ones."""
+def render_against(tmp_path, monkeypatch):
+    """Renders the chart against an API server that has some objects, and may forbid one path."""
     served = {}
     monkeypatch.setenv("KUBECACHEDIR", str(tmp_path / "cache"))
 
     class Api(BaseHTTPRequestHandler):
         def do_GET(self):
             response = served.get(self.path.partition("?")[0])
-            self.send_response(200 if response else 404)
+            self.send_response(response.get("code", 200) if response else 404)
             self.send_header("Content-Type", "application/json")
             self.end_headers()
             self.wfile.write(json.dumps(response).encode())
 
-    def render(before, after, *, release="millstream", deleted_kind=None):
-        installed = render_chart("--set", before)
-        installed += [
-            {
-                "apiVersion": "v1",
-                "kind": "PersistentVolumeClaim",
-                "metadata": {"name": f"{claim}-{pod.name}"},
-            }
-            for workload in read_manifests(installed).sets
-            for pod in workload.pods()
-            for claim in workload.claims
-        ]
+    def render(objects, values, *options, release="millstream", forbidden=None):
         served.clear()
-        served.update(responses([item for item in installed if item["kind"] != deleted_kind]))
-        options = (
-            "--is-upgrade",
+        served.update(responses(objects))
+        if forbidden:
+            served[forbidden] = {"apiVersion": "v1", "kind": "Status", "code": 403}
+        options += (
             "--dry-run=server",
             "--disable-openapi-validation",
             "--kubeconfig",
             tmp_path / "kubeconfig",
         )
-        return render_chart("--set", after, *options, release=release)
+        return render_chart("--set", values, *options, release=release)
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:
         kubeconfig = {
@@ -114,6 +107,28 @@ def upgrade(tmp_path, monkeypatch):
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         yield render
         server.shutdown()
+
+
+@pytest.fixture
+def upgrade(render_against):
+    """Renders the chart with new values, against an API server with a release of the old ones."""
+
+    def render(before, after, *, release="millstream", deleted_kind=None):
+        installed = render_chart("--set", before)
+        installed += [
+            {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "metadata": {"name": f"{claim}-{pod.name}"},
+            }
+            for workload in read_manifests(installed).sets
+            for pod in workload.pods()
+            for claim in workload.claims
+        ]
+        kept = [item for item in installed if item["kind"] != deleted_kind]
+        return render_against(kept, after, "--is-upgrade", release=release)
+
+    return render
 
 
 @pytest.mark.parametrize(
@@ -289,3 +304,78 @@ def test_repeating_a_failed_upgrade_does_not_skip_its_revocations(upgrade):
     # The ConfigMap no longer has the ACLs, although the failed Job has revoked nothing.
     without_acls = f"{AUTH},{TOPIC}"
     assert provisioning(upgrade(without_acls, AUTH))[2]["source"] == "helm"
+
+
+def host_spreads(objects):
+    """Return how the pods of each component are spread over hosts."""
+    modes = {}
+    for item in objects:
+        if item["kind"] == "StatefulSet":
+            spec = item["spec"]["template"]["spec"]
+            mode = "preferred" if "topologySpreadConstraints" in spec else "none"
+            component = item["metadata"]["name"].rpartition("-")[2]
+            modes[component] = "required" if "affinity" in spec else mode
+    return modes
+
+
+def host(labels=None, **spec):
+    metadata = {"name": "host", "labels": labels or {}}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
+
+
+def test_a_new_installation_puts_voters_and_replicas_on_different_hosts(render_against):
+    wanted = {"metadata": "required", "broker": "required", "coordinator": "preferred"}
+    assert host_spreads(render_against([host()] * 3, "shape=separate")) == wanted
+    assert host_spreads(render_chart()) == {"node": "required"}
+
+
+TAINTED = host(taints=[{"key": "role", "value": "control", "effect": "NoSchedule"}])
+
+
+@pytest.mark.parametrize(
+    ("third_host", "values"),
+    [(TAINTED, ""), (host(unschedulable=True), ""), (host(), "nodeSelector.disk=fast")],
+)
+def test_a_new_installation_on_too_few_hosts_says_what_to_set(render_against, third_host, values):
+    with pytest.raises(CheckError, match=r"only 2 can run them.*spread\.hosts=preferred"):
+        render_against([host({"disk": "fast"})] * 2 + [third_host], values)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        "shape=single",
+        "spread.hosts=preferred",
+        "spread.hosts=required",
+        "tolerations[0].key=role,tolerations[0].value=control",
+        "tolerations[0].operator=Exists",
+    ],
+)
+def test_a_new_installation_on_few_hosts_works_with_a_choice(render_against, values):
+    assert render_against([TAINTED] * 3, values)
+
+
+def test_an_installer_who_may_not_list_hosts_learns_what_to_set(render_against):
+    with pytest.raises(CheckError, match=r"list nodes, set spread\.hosts=required"):
+        render_against([], "", forbidden="/api/v1/nodes")
+    assert render_against([], "spread.hosts=required", forbidden="/api/v1/nodes")
+
+
+@pytest.mark.parametrize("deleted_kind", [None, "StatefulSet"])
+@pytest.mark.parametrize("mode", ["none", "preferred", "required"])
+def test_an_upgrade_keeps_its_placement(upgrade, mode, deleted_kind):
+    upgraded = upgrade(f"spread.hosts={mode}", "image.tag=newer", deleted_kind=deleted_kind)
+    assert host_spreads(upgraded) == {"node": mode}
+
+
+def test_a_release_that_recorded_no_placement_keeps_it_on_one_host(render_against):
+    for mode, kinds in (("required", ("ConfigMap", "StatefulSet")), ("preferred", ("ConfigMap",))):
+        kept = [
+            one for one in render_chart("--set", f"spread.hosts={mode}") if one["kind"] in kinds
+        ]
+        for item in kept:
+            item["metadata"]["annotations"] = {
+                "meta.helm.sh/release-name": "millstream",
+                "meta.helm.sh/release-namespace": NAMESPACE,
+            }
+        assert host_spreads(render_against([*kept, host()], "")) == {"node": mode}

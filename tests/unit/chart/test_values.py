@@ -317,6 +317,13 @@ def test_required_spreading_keeps_the_given_anti_affinity():
     assert own["labelSelector"] == workload["spec"]["selector"]
 
 
+def test_the_admin_port_admits_only_the_nodes_and_labelled_namespaces():
+    rules = of_kind(render_chart(), "NetworkPolicy")["millstream"]["spec"]["ingress"]
+    [(own, labelled)] = [rule["from"] for rule in rules if {"port": "admin"} in rule["ports"]]
+    assert own["podSelector"]["matchLabels"]["app.kubernetes.io/instance"] == "millstream"
+    assert labelled == {"namespaceSelector": {"matchLabels": {"millstream-scraper": "true"}}}
+
+
 def test_the_examples_in_the_manual_work(tmp_path):
     page = (ROOT / "docs/operating/kubernetes.md").read_text().replace("\\\n", "")
     commands = re.findall(r"^helm install millstream deploy/helm/millstream (.*)", page, re.M)

@@ -6,6 +6,7 @@ the upgrade, so each fact also has a source that outlives it.
   replicas        the number of pods that have data
   variables       the environment of the pods
   hasTls          whether the pods use TLS; absent if there is neither a StatefulSet nor a pod
+  hostSpread      their spread.hosts; absent in a new installation
   storage         the size and className of the volumes; absent if there are none
   growth          the bytes that the values add to that size
   checksum        the installed millstream.checksumWithoutStorage
@@ -39,7 +40,20 @@ the upgrade, so each fact also has a source that outlives it.
     {{- end -}}
   {{- end -}}
 {{- end -}}
+{{- with $recorded -}}
+  {{- /* The charts before 0.8.0 recorded nothing, and had the default preferred. */ -}}
+  {{- $_ := set $state "hostSpread" (get (dig "millstream/host-spread" "{}" . | fromJson) $workload.component | default "preferred") -}}
+{{- end -}}
+{{- $hostRules := include "millstream.hostRules" . | fromJson -}}
 {{- with $pod -}}
+  {{- /* The round trip gives numbers the same type as those of the rules. */ -}}
+  {{- $spec := toJson . | fromJson -}}
+  {{- if has $hostRules.preferred (dig "topologySpreadConstraints" list $spec) -}}
+    {{- $_ := set $state "hostSpread" "preferred" -}}
+  {{- else -}}
+    {{- $terms := dig "affinity" "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" list $spec -}}
+    {{- $_ := set $state "hostSpread" (has $hostRules.required $terms | ternary "required" "none") -}}
+  {{- end -}}
   {{- $_ := set $state "hasTls" false -}}
   {{- range .volumes -}}
     {{- if eq .name "tls" }}{{ $_ = set $state "hasTls" true }}{{ end -}}

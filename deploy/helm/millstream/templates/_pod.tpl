@@ -187,13 +187,14 @@ is never renewed. All pods of a StatefulSet have the same volumes, so each pod s
 {{- $peers := dict "matchLabels" (include "millstream.workloadSelector" . | fromYaml) -}}
 {{- $affinity := deepCopy ($workload.affinity | default dict) -}}
 {{- $constraints := list -}}
-{{- if eq $values.spread.hosts "required" -}}
-  {{- /* A spread constraint would still allow two pods on a host if there are fewer hosts than pods. */ -}}
+{{- $hostSpread := include "millstream.hostSpread" . -}}
+{{- $hostRules := include "millstream.hostRules" . | fromJson -}}
+{{- if eq $hostSpread "required" -}}
   {{- $rule := "requiredDuringSchedulingIgnoredDuringExecution" -}}
-  {{- $terms := append (dig "podAntiAffinity" $rule list $affinity) (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $peers) -}}
+  {{- $terms := append (dig "podAntiAffinity" $rule list $affinity) $hostRules.required -}}
   {{- $_ := mergeOverwrite $affinity (dict "podAntiAffinity" (dict $rule $terms)) -}}
-{{- else if eq $values.spread.hosts "preferred" -}}
-  {{- $constraints = append $constraints (dict "maxSkew" 1 "topologyKey" "kubernetes.io/hostname" "whenUnsatisfiable" "ScheduleAnyway" "labelSelector" $peers) -}}
+{{- else if eq $hostSpread "preferred" -}}
+  {{- $constraints = append $constraints $hostRules.preferred -}}
 {{- end -}}
 {{- if ne $values.spread.zones "none" -}}
   {{- $otherwise := eq $values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" -}}

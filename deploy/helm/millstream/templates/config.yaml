@@ -22,6 +22,7 @@ metadata:
     helm.sh/resource-policy: keep
     {{- /* The next upgrade compares these. They are kept here because some procedures delete the StatefulSets first. */}}
     millstream/auth-modes: {{ include "millstream.authModes" . | quote }}
+    millstream/host-spread: {{ include "millstream.hostSpreads" . | quote }}
     millstream/storage: {{ include "millstream.storage" . | quote }}
     millstream/checksum-without-storage: {{ include "millstream.checksumWithoutStorage" . | quote }}
 immutable: true

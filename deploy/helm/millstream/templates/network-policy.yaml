@@ -25,14 +25,17 @@ spec:
         {{- end }}
     - ports:
         - port: admin
-      {{- with .Values.networkPolicy.scrapers }}
       from:
-        {{- toYaml . | nindent 8 }}
-        {{- /* During an update, a node checks the readiness of the others. */}}
+        {{- /* During an update, a node checks the readiness of the others. No policy blocks the kubelet's probes. */}}
         - podSelector:
             matchLabels:
-              {{- include "millstream.selector" $ | nindent 14 }}
-      {{- end }}
+              {{- include "millstream.selector" . | nindent 14 }}
+        - namespaceSelector:
+            matchLabels:
+              millstream-scraper: "true"
+        {{- with .Values.networkPolicy.scrapers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     {{- if (.Values.syslog).sourceRanges }}
     - ports:
         {{- include "millstream.syslogPolicyPorts" . }}
