@@ -11,6 +11,7 @@ from millstream_metadata.security.log_topics import (
     overlap,
 )
 from millstream_metadata.security.principals import GROUP_PREFIX, WILDCARD, check_text
+from millstream_metadata.security.resource_names import can_name_topics
 from millstream_metadata.security_state import USER_PREFIX, Acl
 from millstream_protocol.errors import Reason, ServiceError
 
@@ -43,6 +44,11 @@ def check_principal(principal: str) -> None:
     # As a DENY rule, it would silently protect nothing.
     if principal == GROUP_PREFIX + WILDCARD:
         raise _invalid(f"a user group cannot be a pattern: {USER_PREFIX}* stands for all users")
+    if kind + colon == USER_PREFIX and (name != name.strip() or name.startswith(USER_PREFIX)):
+        raise _invalid(
+            f"no user can have the name {name!r}: write {USER_PREFIX} once, and no space around "
+            "the name"
+        )
     check_text("the principal", name)
 
 
@@ -70,21 +76,36 @@ def validated(acl: Acl) -> Acl:
     if not name:
         raise _invalid("the resource name is empty")
     check_text("the resource name", name)
-    # Such a rule would match no topic. As a DENY rule, it would silently protect nothing.
-    is_wildcard = name == WILDCARD and pattern_type == pb.ACL_PATTERN_TYPE_LITERAL
-    if acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC and WILDCARD in name and not is_wildcard:
-        raise _invalid(
+    acl = acl._replace(host=checked_host(acl.host), resource_name=name, pattern_type=pattern_type)
+    # As a DENY rule, it would silently protect nothing.
+    if names_impossible_topic(acl):
+        raise _invalid(_topic_advice(name))
+    return acl
+
+
+def names_impossible_topic(acl: Acl) -> bool:
+    """Return True if an ACL is for topics, but no topic can ever match it."""
+    name = acl.resource_name
+    is_wildcard = name == WILDCARD and acl.pattern_type == pb.ACL_PATTERN_TYPE_LITERAL
+    is_possible = is_wildcard or names_log_topics(acl) or can_name_topics(name)
+    return acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC and not is_possible
+
+
+def _topic_advice(name: str) -> str:
+    if not can_name_topics(name.replace(WILDCARD, "a").replace("@", "a")):
+        return (
+            f"no topic can match {name!r}: use only letters, digits, '.', '_' and '-', and add one "
+            "ACL for each topic"
+        )
+    if WILDCARD in name:
+        return (
             f"the topic name {name!r} contains *: use the pattern type PREFIXED with the text "
             "before the *, or LITERAL with * alone"
         )
-    acl = acl._replace(host=checked_host(acl.host), resource_name=name, pattern_type=pattern_type)
-    is_topic = acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC
-    if is_topic and name.startswith("@") and not names_log_topics(acl):
-        raise _invalid(
-            f"no topic name begins with {name!r}: for all log topics, use exactly "
-            f"{LOG_TOPICS_NAME} with the pattern type LITERAL"
-        )
-    return acl
+    return (
+        f"no topic can match {name!r}: for all log topics, use exactly {LOG_TOPICS_NAME} with the "
+        "pattern type LITERAL"
+    )
 
 
 def overlaps_topics(acl: Acl, name: str, log_topics: ClusterLogTopics) -> bool:

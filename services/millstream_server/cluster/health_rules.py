@@ -73,6 +73,7 @@ class FindingCode(StrEnum):
     LOW_REPLICATION_FACTOR = "LOW_REPLICATION_FACTOR"
     UNEVEN_RACKS = "UNEVEN_RACKS"
     SHARED_HOST = "SHARED_HOST"
+    DENIAL_MATCHES_NOTHING = "DENIAL_MATCHES_NOTHING"
     NO_ALERT_EVALUATOR = "NO_ALERT_EVALUATOR"
     ALERT_RULES_FAILING = "ALERT_RULES_FAILING"
     ALERT_RULES_OWNERLESS = "ALERT_RULES_OWNERLESS"
@@ -669,7 +670,7 @@ def examples(names: Iterable[str], total: int) -> str:
 
 
 def describe_ownerless_rules(count: int) -> str:
-    """Say that alert rules from before security was turned on need an owner."""
+    """Say that the alert rules of anonymous clients and of deleted users need an owner."""
     return (
         f"{counted(count, 'alert rule has', 'alert rules have')} no owner, and cannot "
         "read the topics that ACLs protect: run `millstream alert adopt --all` as an administrator"

@@ -52,6 +52,7 @@ from millstream_server.runtime.rpc.access import (
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
+from millstream_server.security.authorization.health import acl_findings
 
 _NAMED_TOPICS_MAX = 10_000
 # A preview may read the index of every segment.
@@ -127,6 +128,7 @@ class MonitoringServicer:
         further = [*of_clocks, *of_archive, *backups.findings, *of_alerts, *of_queues]
         further += [*group_findings(lags, caller.access), *of_policies]
         further += key_findings(image, keys, may_name)
+        further += acl_findings(image.security.acls)
         fenced_ids = {node.node_id for node in image.nodes.values() if node.fenced}
         further += unchecked_findings(lags, fenced_ids.union(reports.silent_broker_ids))
         further += self._policies.definition_findings(image, may_name)

@@ -113,6 +113,12 @@ def test_create_on_the_cluster_allows_every_topic_that_is_not_denied():
         ({"principal": "a"}, "User:NAME"),
         ({"host": "example.org"}, "IP address"),
         ({"resource_name": "logs.*"}, "PREFIXED"),
+        ({"resource_name": "logs.shop, shop.orders"}, "one ACL for each topic"),
+        ({"resource_name": "logs.*,shop.*"}, "one ACL for each topic"),
+        ({"resource_name": "logs.(a|b)", "pattern_type": LITERAL}, "only letters"),
+        ({"resource_name": "orders "}, "only letters"),
+        ({"principal": "User: a"}, "no space"),
+        ({"principal": "User:User:a"}, "once"),
         ({"resource_name": ""}, "empty"),
         ({"resource_name": "a\nb"}, "control characters"),
         ({"operation": 0}, "operation"),
@@ -123,6 +129,19 @@ def test_create_on_the_cluster_allows_every_topic_that_is_not_denied():
 def test_an_acl_that_could_never_apply_is_rejected(fields, problem):
     with pytest.raises(ServiceError, match=problem):
         acls.validated(RULE._replace(**fields))
+
+
+@pytest.mark.parametrize(
+    ("resource_type", "name"),
+    [
+        (TOPIC, "shop/money.proto"),
+        (pb.ACL_RESOURCE_TYPE_GROUP, "connect-a, b"),
+        (pb.ACL_RESOURCE_TYPE_TRANSACTIONAL_ID, "job:1 *"),
+    ],
+)
+def test_an_acl_may_name_a_subject_and_any_id_that_kafka_allows(resource_type, name):
+    rule = RULE._replace(resource_type=resource_type, resource_name=name)
+    assert acls.validated(rule) == rule
 
 
 def test_the_host_of_an_acl_is_stored_in_its_standard_spelling():

@@ -242,7 +242,7 @@ def delete(
     """
     from millstream import AclFilter
 
-    resources = parse_resources(topics, groups, transactional_ids, cluster)
+    resources = parse_resources(topics, groups, transactional_ids, cluster, is_filter=True)
     if user is None and not resources:
         raise UsageError("name a user, or pass --topic, --group, --transactional-id or --cluster")
     principal = None if user is None else parse_principal(user)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from millstream.shared.wording import similar
 from millstream_metadata.security.principals import GROUP_PREFIX
+from millstream_metadata.security.resource_names import can_name_topics
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
@@ -20,8 +21,6 @@ _OPERATIONS_BY_TYPE = {
     "CLUSTER": ("CREATE", "ALTER", "DESCRIBE", *_CONFIGS, "IDEMPOTENT_WRITE", "ALL"),
 }
 OPERATIONS = sorted({"CLUSTER_ACTION"}.union(*_OPERATIONS_BY_TYPE.values()))
-# No topic has a slash, but the ACLs of a subject such as `shop/money.proto` need one.
-_TOPIC_NAME = re.compile(r"[A-Za-z0-9._/-]+")
 _SEPARATORS = (".", "_", "-")
 _REGEX_SYNTAX = re.compile(r"[\\^$|+?()\[\]]")
 
@@ -50,7 +49,7 @@ class AclResource(NamedTuple):
 
     @property
     def likely_mistake(self) -> str:
-        """A warning if the name looks like Kafka's prefix or like a regular expression."""
+        """A warning if the name looks like Kafka's prefix, a regular expression or a list."""
         kind, name, is_prefix = _noun(self.type), self.name, self.pattern_type == "PREFIXED"
         if is_prefix and name.endswith(".") and (name == "." or name[:-1].endswith(_SEPARATORS)):
             return (
@@ -61,6 +60,8 @@ class AclResource(NamedTuple):
             return (
                 f"{name + '*' * is_prefix!r} is not a regular expression: only a final * is special"
             )
+        if "," in name:
+            return f"{self.typed_name!r} is one name: repeat the option for several {kind}s"
         if not is_prefix and name.endswith(_SEPARATORS):
             return (
                 f"{name!r} matches only the {kind} with exactly that name; for a prefix, write "
@@ -86,8 +87,9 @@ class AclResource(NamedTuple):
 CLUSTER = AclResource("CLUSTER", "kafka-cluster")
 
 
-def parse_resource(kind: str, text: str) -> AclResource:
-    """Parse a name, a prefix followed by ``*``, or ``*`` alone. Raises UsageError."""
+def parse_resource(kind: str, text: str, *, is_filter: bool = False) -> AclResource:
+    """Parse a name, a prefix followed by ``*``, or ``*`` alone. A filter may have an impossible
+    name, which earlier releases have stored. Raises UsageError."""
     if text == "*":
         return AclResource(kind, text)
     name = text.removesuffix("*")
@@ -100,7 +102,7 @@ def parse_resource(kind: str, text: str) -> AclResource:
         )
     if kind == "TOPIC" and text == LOG_TOPICS:
         return AclResource(kind, text)
-    if kind == "TOPIC" and not _TOPIC_NAME.fullmatch(name):
+    if kind == "TOPIC" and not (is_filter or can_name_topics(name)):
         raise UsageError(
             f"{text!r} matches no topic: use letters, digits, '.', '_' and '-', optionally "
             f"followed by *, or {LOG_TOPICS} for all log topics, and repeat the option for several "
@@ -114,10 +116,12 @@ def parse_resources(
     groups: Sequence[str] | None,
     transactional_ids: Sequence[str] | None,
     cluster: bool,
+    *,
+    is_filter: bool = False,
 ) -> list[AclResource]:
     """Parse the values of --topic, --group, --transactional-id and --cluster. Raises UsageError."""
     return [
-        *(parse_resource("TOPIC", topic) for topic in topics or ()),
+        *(parse_resource("TOPIC", topic, is_filter=is_filter) for topic in topics or ()),
         *(parse_resource("GROUP", group) for group in groups or ()),
         *(
             parse_resource("TRANSACTIONAL_ID", transactional_id)
