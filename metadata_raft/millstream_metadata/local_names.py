@@ -1,6 +1,6 @@
 """The names of local users, including those who have no stored credential.
 
-ACLs outlive a deleted user, and the users of client certificates are never stored. The image keeps
+ACLs outlive a user's credentials, and the users of certificates are never stored. The image keeps
 such a name for as long as an ACL has it, so that the identity provider's users cannot inherit the
 ACL. An ACL for any other name may be meant for a provider's user who has not logged in yet.
 """

@@ -58,7 +58,8 @@ def store_security(address, stored, provider):
         rules.append(acl("Group:/Läden/Shop Team", "READ", "topic:l*"))
         security.CreateAcls(pb.CreateAclsRequest(acls=rules))
         security.CreateToken(pb.CreateTokenRequest(user="deleted"))
-        security.CreateAcls(pb.CreateAclsRequest(acls=[acl("deleted", "READ", "topic:l*")]))
+        of_deleted = [acl("deleted", "READ", "topic:l*", deny=deny) for deny in (False, True)]
+        security.CreateAcls(pb.CreateAclsRequest(acls=of_deleted))
         security.DeleteUser(pb.DeleteUserRequest(name="deleted"))
         assert security.ListUsers(pb.ListUsersRequest()).local_names == ["deleted"]
         entity = pb.QuotaEntity(user=_USER)

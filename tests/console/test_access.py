@@ -178,6 +178,47 @@ def test_an_administrator_creates_a_user_who_can_then_sign_in(page, secured):
     expect(messages(page)).to_have_text(["a line of logs.shop"])
 
 
+def test_existing_grants_are_shown_for_a_new_user_and_deleted_with_the_user(page, secured):
+    secured.add_acls(acl("kim", "READ", "topic:payroll"))
+    visit(page, "access")
+    sign_in(page, secured.admin_token)
+    dialog = open_dialog(page, "Create a user")
+    for label, text in {
+        "Name": "kim",
+        "Password": PASSWORD,
+        "Repeat the password": PASSWORD,
+    }.items():
+        field(dialog, label).fill(text)
+    expect(dialog.get_by_role("listitem")).to_have_text(["READ on topic payroll"])
+    submit(dialog, "Create the user")
+    link(page, "Tokens").click()
+    open_dialog(page, "Create a token")
+    field(dialog, "User").fill("kim")
+    expect(dialog.get_by_role("listitem")).to_have_text(["READ on topic payroll"])
+    button(dialog, "Cancel").click()
+    link(page, "Users").click()
+    open_dialog(page, "Delete kim")
+    submit(dialog, "Delete the user", confirm="kim")
+    expect(page.get_by_text("with 0 tokens and 1 grant")).to_be_visible()
+
+
+def test_a_denial_that_would_protect_nothing_is_rejected(page, secured):
+    visit(page, "access", tab="acls")
+    sign_in(page, secured.admin_token)
+    dialog = open_dialog(page, "Add an ACL")
+    field(dialog, "Effect").select_option(label="Deny")
+    for user, kind, name, problem in (
+        ("kim", "topic", "logs.shop, shop.orders", "one ACL for each topic"),
+        ("kim", "consumer group", "a, b", "one ACL for each consumer group"),
+        ("team-*", "topic", "payroll", "cannot be a pattern"),
+    ):
+        field(dialog, "User").fill(user)
+        field(dialog, "Resource type").select_option(label=kind)
+        field(dialog, "Resource name").fill(name)
+        button(dialog, "Add the ACL").click()
+        expect(dialog.get_by_role("alert")).to_contain_text(problem)
+
+
 @pytest.mark.full
 def test_an_administrator_creates_and_removes_a_token_and_an_acl(page, secured):
     secured.create_topic("deliveries")

@@ -233,9 +233,10 @@ def test_the_history_names_a_pattern_only_to_a_reader_of_its_lines(secured, user
     record = {"value": b"ERROR Disk is full"}
     secured.admin.broker.Publish(PublishRequest(topic="worded", records=[record]))
     wait_until(lambda: patterns(owner) == ["Disk is full"])
-    root.delete_alert("worded")
     secured.add_acls(acl("worder", "READ", "topic:worded", deny=True))
     wait_until(lambda: re.fullmatch("[0-9a-f]{16}", *patterns(owner)))
+    root.delete_alert("worded")
+    assert patterns(owner) == []
     wait_until(lambda: patterns(root) == ["Disk is full"])
 
 
@@ -260,10 +261,28 @@ def test_only_administrators_see_a_template_and_nobody_its_kept_secrets(user, ro
 
 def test_the_rule_of_a_deleted_user_fails_until_it_is_adopted(user, root):
     user("leaver", OPEN).create_alert(rule("orphan"))
+    wait_until(lambda: root.list_alert_history("orphan"))
     root.delete_user("leaver")
-    wait_until(lambda: "User:leaver no longer has" in root.describe_alert("orphan").error)
+    wait_until(lambda: "owner was deleted" in root.describe_alert("orphan").error)
+    assert "resolved" not in {event.kind for event in root.list_alert_history("orphan")}
+    namesake = user("leaver")
+    assert "orphan" not in {alert.name for alert in namesake.list_alerts()}
+    assert not namesake.list_alert_history()
+    assert "owner was deleted" in root.describe_alert("orphan").error
     root.apply_alerts([rule("orphan")], take_ownership=True)
     wait_for_groups(root, "orphan", "open", "secret")
+
+    root.delete_alert("orphan")
+    assert not namesake.list_alert_history()
+    user("leaver", ("READ", "topic:logs.other")).create_alert(rule("orphan"))
+    assert not customers(namesake.list_alert_history())
+
+
+def test_the_rule_of_a_user_without_credentials_fails(user, root):
+    user("lapsed", OPEN).create_alert(rule("lapsed"))
+    [token] = (token for token in root.list_tokens() if token.user == "lapsed")
+    root.revoke_token(token.token_id)
+    wait_until(lambda: "User:lapsed no longer has" in root.describe_alert("lapsed").error)
 
 
 def test_adopting_keeps_the_alerts_only_for_a_reader_of_all_topics(user, root):

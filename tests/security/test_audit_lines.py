@@ -32,10 +32,12 @@ def test_the_lines_about_a_token_connect_its_id_and_user_without_the_secret(secu
     assert random_part not in str(lines())
 
 
-def test_the_deletion_of_a_user_names_the_revoked_tokens(secured, lines):
-    token_id = secured.token("leaver").split("_")[1]
-    secured.admin.security.DeleteUser(pb.DeleteUserRequest(name="leaver"))
-    assert lines(action="DeleteUser", token_ids=[token_id])
+def test_the_deletion_of_a_user_names_the_revoked_tokens_and_grants(secured, lines):
+    token_id = secured.token("leaver", ("READ", "topic:salaries")).split("_")[1]
+    response = secured.admin.security.DeleteUser(pb.DeleteUserRequest(name="leaver"))
+    assert [acl.resource_name for acl in response.deleted_acls] == ["salaries"]
+    [line] = lines(action="DeleteUser", token_ids=[token_id])
+    assert "salaries" in line["acls"][0]
 
 
 def test_the_address_of_a_kafka_client_has_the_same_form_as_on_grpc(secured, lines):

@@ -18,6 +18,7 @@ from millstream import (
 )
 from millstream._client.async_client import AsyncClient
 from millstream.testing import Cluster
+from millstream.v1 import security_service_pb2 as security_pb
 from millstream_server.cli.main import main
 from tests.security.secured import secured_cluster
 
@@ -208,10 +209,76 @@ def test_the_life_cycle_of_a_user(run, admin, tmp_path):
     admin.create_token("alice")
     assert ["alice", "yes", "1"] in [line.split() for line in run("user list").out.splitlines()]
     assert "alice and 1 token?" in run("user delete alice").err
-    assert "ACLs remain" in run("user delete alice --yes").err
+    assert "allow User:alice READ on topic logs.*" in run("user delete alice --yes").err
     assert "alice" not in run("user list").out
     with pytest.raises(UnknownCredentialError):
         admin.delete_user("alice")
+
+
+def test_a_new_user_inherits_only_the_denials_of_a_deleted_user(run, admin):
+    token = run("token create kim --read salaries --group payroll").out.strip()
+    run("acl deny kim all --topic secrets")
+    run("acl allow '*' read --topic public")
+    run("acl allow Kim read --topic salaries")
+    assert len(json.loads(run("user delete kim --yes --format json").out)["deletedAcls"]) == 2
+    assert run("user create kim --generate").code == 0
+    assert run("acl check kim read --topic salaries").code == 1
+    assert run("whoami", token=token).code != 0
+    assert {(acl.principal, acl.permission) for acl in admin.list_acls()} == {
+        ("User:kim", "DENY"),
+        ("User:*", "ALLOW"),
+        ("User:Kim", "ALLOW"),
+    }
+
+
+def test_removing_only_a_credential_keeps_the_grants_until_the_user_is_deleted(run, admin, secured):
+    run("user create lee --generate --read salaries")
+    admin.revoke_token(admin.create_token("lee").info.token_id)
+    mechanisms = [security_pb.SCRAM_MECHANISM_SHA_256, security_pb.SCRAM_MECHANISM_SHA_512]
+    removal = security_pb.AlterUserRequest(name="lee", deleted_mechanisms=mechanisms)
+    secured.admin.security.AlterUser(removal)
+    assert admin.check_access("User:lee", "READ", "TOPIC", "salaries")
+    assert run("user delete lee --yes").code == 0
+    assert admin.list_acls() == []
+    assert "there is no user 'lee'" in run("user delete lee --yes").err
+
+
+@pytest.mark.parametrize("name", ["*", "ANONYMOUS"])
+def test_the_grants_for_everyone_cannot_be_deleted_as_a_user(run, admin, name):
+    run(f"acl allow '{name}' read --topic public")
+    assert "reserved" in run(f"user delete '{name}' --yes").err
+    with pytest.raises(InvalidRequestError, match="reserved"):
+        admin.delete_user(name)
+    assert len(admin.list_acls()) == 1
+
+
+def test_administrators_can_delete_themselves_and_learn_of_super_users(run):
+    assert run("user delete me --yes", token=run("token create me --admin").out.strip()).code == 0
+    run("token create root")
+    assert "remove User:root from super.users" in run("user delete root --yes").err
+
+
+@pytest.mark.parametrize("command", ["user create heir --generate", "token create heir"])
+def test_a_new_credential_shows_every_grant_that_its_name_has(run, command):
+    run("acl allow heir read --topic salaries --topic orders")
+    notes = run(f"{command} --read orders --read more --dry-run").err
+    assert "already has these permissions:\n  allow User:heir READ on topic orders" in notes
+    quiet = run(f"{command} --quiet --format json")
+    assert "allow User:heir READ on topic salaries" in quiet.err
+    assert len(json.loads(quiet.out)["existingAcls"]) == 2
+
+
+def test_an_impossible_denial_is_rejected_and_a_stored_one_is_reported(run, admin, monkeypatch):
+    denial = Acl("User:*", "READ", "TOPIC", "logs.shop, shop.orders", permission="DENY")
+    with pytest.raises(InvalidRequestError, match="one ACL for each topic"):
+        admin.create_acls([denial])
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("millstream_metadata.security.acls.can_name_topics", bool)
+        admin.create_acls([denial])
+    assert "1 denial matches no possible topic" in run("cluster health").out
+    assert run("acl delete --topic 'logs.shop, shop.orders' --yes").code == 0
+    assert "denial" not in run("cluster health").out
+    assert "repeat the option" in run("acl deny '*' read --group a,b").err
 
 
 def test_check_explains_each_decision_and_sets_the_exit_code(run):

@@ -125,6 +125,14 @@ def test_a_renamed_account_keeps_its_denials_but_not_its_grants(secured, provide
     assert not may_read(secured, session, "logs.shop")
 
 
+def test_deleting_a_renamed_account_deletes_the_grants_of_all_its_names(secured, provider):
+    log_in(secured, provider, "zoe")
+    command_output(secured, "acl grant zoe@example.com --read payroll")
+    log_in(secured, provider, "zoe", email="z@example.com")
+    assert "User:zoe@example.com" in command_output(secured, "user delete z@example.com --yes")
+    assert not may_read(secured, log_in(secured, provider, "zoe"), "payroll")
+
+
 def test_the_sessions_under_a_former_name_follow_the_account(secured, provider):
     former = log_in(secured, provider, "kim")
     log_in(secured, provider, "kim", email="k@example.com", groups=["other"])

@@ -248,12 +248,12 @@ def test_fewer_groups_apply_at_once_to_an_open_session_and_a_deletion_ends_it(se
     assert rejection_of(secured, session)
 
 
-def test_the_providers_user_cannot_inherit_the_acls_of_a_deleted_user(secured, provider):
+def test_the_providers_user_cannot_inherit_the_acls_of_a_former_local_user(secured, provider):
     name = "former@example.com"
-    secured.token(name, ("READ", "topic:payroll"))
-    secured.admin.security.DeleteUser(security_pb.DeleteUserRequest(name=name))
+    token = secured.token(name, ("READ", "topic:payroll"))
+    secured.admin.security.RevokeToken(security_pb.RevokeTokenRequest(token_id=token))
     assert "former local user" in error_from(lambda: log_in(secured, provider, "former")).message
-    secured.remove_acls(security_pb.Acl(principal=f"User:{name}"))
+    secured.admin.security.DeleteUser(security_pb.DeleteUserRequest(name=name))
     secured.add_acls(acl(name, "READ", "topic:logs.shop"))
     assert rejection_of(secured, log_in(secured, provider, "former")) == ""
 

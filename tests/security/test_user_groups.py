@@ -317,4 +317,4 @@ def test_a_rule_searches_with_its_owners_groups_until_they_change_or_expire(tmp_
         wait_for("ok")
         assert [user.groups for user in admin.list_provider_users()] == [("a", "b")]
         admin.delete_user("ann")
-        wait_for("failing", "were deleted with the user, or after they expired; an administrator")
+        wait_for("failing", "the rule's owner was deleted; an administrator")

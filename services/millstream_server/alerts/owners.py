@@ -6,6 +6,8 @@ groups that the cluster has stored for the owner, and fails once they expire.
 
 from millstream.shared.units import UNITS_MS
 from millstream.shared.wording import counted
+from millstream.v1.alert_service_pb2 import AlertEvent
+from millstream_metadata.catalog import Catalog
 from millstream_metadata.security.principals import ADMIN_NAME, NO_GROUPS, principal_text
 from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import Reason, ServiceError
@@ -13,6 +15,7 @@ from millstream_protocol.v1.metadata_command_pb2 import AlertOwner
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.security.authorization.authorizer import Authorizer
+from millstream_server.security.serving.user_deletion import deleted_owner
 
 _WARNING_MS = 7 * UNITS_MS["d"]
 _RENEW = "the owner can renew them with single sign-on or by storing a rule with a JWT"
@@ -32,12 +35,23 @@ def owner_of(caller: Caller, security: SecurityState) -> AlertOwner:
     )
 
 
+def owner_of_event(event: AlertEvent, catalog: Catalog) -> str:
+    """Return the owner of an event in the history while that user still owns its rule, and
+    otherwise the empty string. The name alone may have passed to a new user."""
+    record = catalog.rules.get(event.rule)
+    if record is None or event.time_ms < record.created_ms:
+        return ""
+    return event.owner if event.owner == principal_text(record.owner.user) else ""
+
+
 def owner_caller(
     owner: AlertOwner, authorizer: Authorizer, now_ms: int, operation: Operation = Operation.READ
 ) -> Caller:
     """Return a caller with the owner's current permissions for an operation. Raises ServiceError
-    if the user was deleted, because the ACLs of a deleted user remain."""
+    if the user was deleted or can no longer log in, because ACLs may still apply to the name."""
     security = authorizer.plane.image.security
+    if owner == deleted_owner():
+        raise ServiceError(Reason.PERMISSION_DENIED, f"the rule's owner was deleted; {_ADOPT}")
     if owner.has_stored_credentials and not _can_log_in(security, owner.user, now_ms):
         raise ServiceError(
             Reason.PERMISSION_DENIED,

@@ -34,6 +34,8 @@ _UNIT = "millstream.service"
 _RENEWAL_SERVICE = "millstream-renew.service"
 _RENEWAL_TIMER = "millstream-renew.timer"
 _FIRST_USER = "admin"
+# A file in the data folder, because a deleted user leaves no trace in the cluster.
+_HAS_HAD_USERS = "has-had-users"
 _START_TIMEOUT_S = 60.0
 _CONNECT_TIMEOUT_S = 5.0
 _POLL_S = 0.2
@@ -236,8 +238,8 @@ def _check_logins(invocation: Invocation, config: "NodeConfig") -> None:
     as_admin = replace(invocation, properties=settings, timeout_s=_START_TIMEOUT_S)
     try:
         with as_admin.admin() as admin:
-            if not (config.restore_from or config.sso_client_id or has_had_users(as_admin, admin)):
-                _create_first_user(as_admin, admin)
+            if not (config.restore_from or config.sso_client_id):
+                ensure_first_user(as_admin, admin, SETTINGS_FOLDER / config.data_dir)
             note_ownerless(invocation.output, admin)
     except MillstreamError as error:
         raise CommandError(
@@ -246,9 +248,19 @@ def _check_logins(invocation: Invocation, config: "NodeConfig") -> None:
         ) from error
 
 
-def has_had_users(invocation: Invocation, admin: "Admin") -> bool:
+def ensure_first_user(invocation: Invocation, admin: "Admin", data_folder: Path) -> None:
+    """Create the first user, unless the cluster has ever had a user."""
+    marker = data_folder / _HAS_HAD_USERS
+    if marker.exists(follow_symlinks=False):
+        return
+    if not _shows_users(invocation, admin):
+        _create_first_user(invocation, admin)
+    marker.touch(exist_ok=False)  # Root must not follow a link in the service's folder.
+
+
+def _shows_users(invocation: Invocation, admin: "Admin") -> bool:
     """Return True if the cluster shows any trace of a user. The first user's ACLs alone are from an
-    interrupted run, because deleting that user would have left its name in ``local_names``."""
+    interrupted run, because a removed password would have left its name in ``local_names``."""
     from millstream.shared.rpc_method import method_of
     from millstream.v1.security_service_pb2 import ListUsersRequest, ListUsersResponse
     from millstream_server.cli.admin import login_calls

@@ -117,7 +117,7 @@ The [owner](../logs/alerts.md#permissions) is the user who created the item. An 
 | --- | --- |
 | add, change or test a destination | administrators |
 | change, mute or delete a rule or saved search | its owner and administrators |
-| see a rule's values and history | its owner, and users who may read every topic that it could select |
+| see a rule's values and history | its current owner, and users who may read every topic that it could select |
 | see a definition and its state | all of these; for `@logs`, READ on all of its existing topics (at least one) suffices |
 | see a rule on consumers | its owner, and users who may describe every group and topic that it could select |
 | see a rule on health | its owner, and users who may describe the cluster and all groups, and read all topics |

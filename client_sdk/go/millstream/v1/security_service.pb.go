@@ -909,8 +909,10 @@ type DeleteUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ids of the user's API tokens, which are now revoked.
 	RevokedTokenIds []string `protobuf:"bytes,1,rep,name=revoked_token_ids,json=revokedTokenIds,proto3" json:"revoked_token_ids,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The user's ALLOW ACLs, which are now deleted.
+	DeletedAcls   []*Acl `protobuf:"bytes,2,rep,name=deleted_acls,json=deletedAcls,proto3" json:"deleted_acls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteUserResponse) Reset() {
@@ -946,6 +948,13 @@ func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
 func (x *DeleteUserResponse) GetRevokedTokenIds() []string {
 	if x != nil {
 		return x.RevokedTokenIds
+	}
+	return nil
+}
+
+func (x *DeleteUserResponse) GetDeletedAcls() []*Acl {
+	if x != nil {
+		return x.DeletedAcls
 	}
 	return nil
 }
@@ -2762,9 +2771,10 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x11AlterUserResponse\x12\x18\n" +
 	"\acreated\x18\x01 \x01(\bR\acreated\"'\n" +
 	"\x11DeleteUserRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"@\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"w\n" +
 	"\x12DeleteUserResponse\x12*\n" +
-	"\x11revoked_token_ids\x18\x01 \x03(\tR\x0frevokedTokenIds\"*\n" +
+	"\x11revoked_token_ids\x18\x01 \x03(\tR\x0frevokedTokenIds\x125\n" +
+	"\fdeleted_acls\x18\x02 \x03(\v2\x12.millstream.v1.AclR\vdeletedAcls\"*\n" +
 	"\x12UnbindUsersRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\x15\n" +
 	"\x13UnbindUsersResponse\"\x12\n" +
@@ -3011,68 +3021,69 @@ var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	0,  // 6: millstream.v1.SaltedPassword.mechanism:type_name -> millstream.v1.ScramMechanism
 	10, // 7: millstream.v1.AlterUserRequest.salted_passwords:type_name -> millstream.v1.SaltedPassword
 	0,  // 8: millstream.v1.AlterUserRequest.deleted_mechanisms:type_name -> millstream.v1.ScramMechanism
-	0,  // 9: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
-	18, // 10: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
-	19, // 11: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
-	20, // 12: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
-	21, // 13: millstream.v1.ListUsersResponse.provider_accounts:type_name -> millstream.v1.ProviderAccount
-	23, // 14: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
-	23, // 15: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
-	1,  // 16: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
-	2,  // 17: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
-	3,  // 18: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
-	4,  // 19: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
-	30, // 20: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
-	30, // 21: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
-	30, // 22: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
-	30, // 23: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
-	30, // 24: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
-	30, // 25: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
-	37, // 26: millstream.v1.ListAclsResponse.adopted_grants:type_name -> millstream.v1.AdoptedGrant
-	30, // 27: millstream.v1.AdoptedGrant.acl:type_name -> millstream.v1.Acl
-	3,  // 28: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
-	1,  // 29: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
-	30, // 30: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
-	40, // 31: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
-	46, // 32: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
-	40, // 33: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
-	47, // 34: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
-	41, // 35: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
-	5,  // 36: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
-	7,  // 37: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
-	11, // 38: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
-	13, // 39: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
-	15, // 40: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
-	17, // 41: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
-	24, // 42: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
-	26, // 43: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
-	28, // 44: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
-	31, // 45: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
-	33, // 46: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
-	35, // 47: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
-	38, // 48: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
-	42, // 49: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
-	44, // 50: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
-	6,  // 51: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
-	9,  // 52: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
-	12, // 53: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
-	14, // 54: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
-	16, // 55: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
-	22, // 56: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
-	25, // 57: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
-	27, // 58: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
-	29, // 59: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
-	32, // 60: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
-	34, // 61: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
-	36, // 62: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
-	39, // 63: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
-	43, // 64: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
-	45, // 65: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
-	51, // [51:66] is the sub-list for method output_type
-	36, // [36:51] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	30, // 9: millstream.v1.DeleteUserResponse.deleted_acls:type_name -> millstream.v1.Acl
+	0,  // 10: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
+	18, // 11: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
+	19, // 12: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
+	20, // 13: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
+	21, // 14: millstream.v1.ListUsersResponse.provider_accounts:type_name -> millstream.v1.ProviderAccount
+	23, // 15: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
+	23, // 16: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
+	1,  // 17: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
+	2,  // 18: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
+	3,  // 19: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
+	4,  // 20: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
+	30, // 21: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
+	30, // 22: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
+	30, // 23: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
+	30, // 24: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
+	30, // 25: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
+	30, // 26: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
+	37, // 27: millstream.v1.ListAclsResponse.adopted_grants:type_name -> millstream.v1.AdoptedGrant
+	30, // 28: millstream.v1.AdoptedGrant.acl:type_name -> millstream.v1.Acl
+	3,  // 29: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
+	1,  // 30: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
+	30, // 31: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
+	40, // 32: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
+	46, // 33: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
+	40, // 34: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
+	47, // 35: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
+	41, // 36: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
+	5,  // 37: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
+	7,  // 38: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
+	11, // 39: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
+	13, // 40: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
+	15, // 41: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
+	17, // 42: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
+	24, // 43: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
+	26, // 44: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
+	28, // 45: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
+	31, // 46: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
+	33, // 47: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
+	35, // 48: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
+	38, // 49: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
+	42, // 50: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
+	44, // 51: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
+	6,  // 52: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
+	9,  // 53: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
+	12, // 54: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
+	14, // 55: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
+	16, // 56: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
+	22, // 57: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
+	25, // 58: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
+	27, // 59: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
+	29, // 60: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
+	32, // 61: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
+	34, // 62: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
+	36, // 63: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
+	39, // 64: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
+	43, // 65: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
+	45, // 66: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
+	52, // [52:67] is the sub-list for method output_type
+	37, // [37:52] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_security_service_proto_init() }

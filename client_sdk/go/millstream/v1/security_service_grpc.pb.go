@@ -53,8 +53,8 @@ type SecurityServiceClient interface {
 	DescribePermissions(ctx context.Context, in *DescribePermissionsRequest, opts ...grpc.CallOption) (*DescribePermissionsResponse, error)
 	// Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
-	// Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
-	// UNKNOWN_CREDENTIAL.
+	// Deletes the passwords, the API tokens, the sessions, the stored groups and the ALLOW ACLs of a user. The user's alert rules, saved
+	// searches and dashboards lose their owner. DENY ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*DeleteUserResponse, error)
 	// Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
 	// name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
@@ -68,7 +68,7 @@ type SecurityServiceClient interface {
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// Lists the API tokens, without their secrets.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
-	// Adds ACLs atomically. An ACL that already exists is not an error.
+	// Adds ACLs atomically. An ACL that already exists is not an error. Fails with INVALID_REQUEST for a name that no topic can have.
 	CreateAcls(ctx context.Context, in *CreateAclsRequest, opts ...grpc.CallOption) (*CreateAclsResponse, error)
 	// Deletes the ACLs that match any of the filters, atomically.
 	DeleteAcls(ctx context.Context, in *DeleteAclsRequest, opts ...grpc.CallOption) (*DeleteAclsResponse, error)
@@ -255,8 +255,8 @@ type SecurityServiceServer interface {
 	DescribePermissions(context.Context, *DescribePermissionsRequest) (*DescribePermissionsResponse, error)
 	// Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
-	// Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
-	// UNKNOWN_CREDENTIAL.
+	// Deletes the passwords, the API tokens, the sessions, the stored groups and the ALLOW ACLs of a user. The user's alert rules, saved
+	// searches and dashboards lose their owner. DENY ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
 	DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error)
 	// Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
 	// name gets its ACLs and alert rules. Each name keeps the denials for its account's other names. Fails with UNKNOWN_CREDENTIAL.
@@ -270,7 +270,7 @@ type SecurityServiceServer interface {
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// Lists the API tokens, without their secrets.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
-	// Adds ACLs atomically. An ACL that already exists is not an error.
+	// Adds ACLs atomically. An ACL that already exists is not an error. Fails with INVALID_REQUEST for a name that no topic can have.
 	CreateAcls(context.Context, *CreateAclsRequest) (*CreateAclsResponse, error)
 	// Deletes the ACLs that match any of the filters, atomically.
 	DeleteAcls(context.Context, *DeleteAclsRequest) (*DeleteAclsResponse, error)

@@ -857,10 +857,10 @@ class AsyncAdmin:
         return await _security.alter_user(self._operation(), name, password)
 
     async def delete_user(self, name: str) -> list[str]:
-        """Delete the password and the API tokens of a user, and return the ids of the tokens.
+        """Delete the password, the API tokens and the grants of a user. Return the tokens' ids.
 
-        The user's ACLs and quotas remain. The call is not retried after an indeterminate error.
-        Raises UnknownCredentialError.
+        The user's alert rules, saved searches and dashboards lose their owner. Denials and quotas
+        remain. The call is not retried after an indeterminate error. Raises UnknownCredentialError.
         """
         return await _security.delete_user(self._operation(), name)
 

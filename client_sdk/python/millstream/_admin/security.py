@@ -87,7 +87,7 @@ async def alter_user(operation: Operation, name: str, password: str) -> bool:
 
 
 async def delete_user(operation: Operation, name: str) -> list[str]:
-    """Delete the credentials of a user, and return the ids of the revoked tokens."""
+    """Delete the credentials and grants of a user, and return the ids of the revoked tokens."""
     response = await operation.call(methods.DELETE_USER, pb.DeleteUserRequest(name=name))
     return list(response.revoked_token_ids)
 

@@ -483,18 +483,24 @@ class DeleteUserResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REVOKED_TOKEN_IDS_FIELD_NUMBER: _builtins.int
+    DELETED_ACLS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def revoked_token_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ids of the user's API tokens, which are now revoked."""
+
+    @_builtins.property
+    def deleted_acls(self) -> _containers.RepeatedCompositeFieldContainer[Global___Acl]:
+        """The user's ALLOW ACLs, which are now deleted."""
 
     def __init__(
         self,
         *,
         revoked_token_ids: _abc.Iterable[_builtins.str] | None = ...,
+        deleted_acls: _abc.Iterable[Global___Acl] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revoked_token_ids", b"revoked_token_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_acls", b"deleted_acls", "revoked_token_ids", b"revoked_token_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

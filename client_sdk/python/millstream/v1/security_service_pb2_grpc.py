@@ -143,8 +143,8 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteUser(self, request, context):
-        """Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
-        UNKNOWN_CREDENTIAL.
+        """Deletes the passwords, the API tokens, the sessions, the stored groups and the ALLOW ACLs of a user. The user's alert rules, saved
+        searches and dashboards lose their owner. DENY ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -188,7 +188,7 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CreateAcls(self, request, context):
-        """Adds ACLs atomically. An ACL that already exists is not an error.
+        """Adds ACLs atomically. An ACL that already exists is not an error. Fails with INVALID_REQUEST for a name that no topic can have.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -45,8 +45,8 @@ class SecurityServiceStub:
     AlterUser: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.AlterUserRequest, _security_service_pb2.AlterUserResponse]
     """Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access."""
     DeleteUser: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.DeleteUserRequest, _security_service_pb2.DeleteUserResponse]
-    """Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
-    UNKNOWN_CREDENTIAL.
+    """Deletes the passwords, the API tokens, the sessions, the stored groups and the ALLOW ACLs of a user. The user's alert rules, saved
+    searches and dashboards lose their owner. DENY ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
     """
     UnbindUsers: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.UnbindUsersRequest, _security_service_pb2.UnbindUsersResponse]
     """Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
@@ -63,7 +63,7 @@ class SecurityServiceStub:
     ListTokens: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.ListTokensRequest, _security_service_pb2.ListTokensResponse]
     """Lists the API tokens, without their secrets."""
     CreateAcls: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.CreateAclsRequest, _security_service_pb2.CreateAclsResponse]
-    """Adds ACLs atomically. An ACL that already exists is not an error."""
+    """Adds ACLs atomically. An ACL that already exists is not an error. Fails with INVALID_REQUEST for a name that no topic can have."""
     DeleteAcls: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.DeleteAclsRequest, _security_service_pb2.DeleteAclsResponse]
     """Deletes the ACLs that match any of the filters, atomically."""
     ListAcls: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.ListAclsRequest, _security_service_pb2.ListAclsResponse]
@@ -92,8 +92,8 @@ class SecurityServiceAsyncStub(SecurityServiceStub):
     AlterUser: _aio.UnaryUnaryMultiCallable[_security_service_pb2.AlterUserRequest, _security_service_pb2.AlterUserResponse]  # type: ignore[assignment]
     """Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access."""
     DeleteUser: _aio.UnaryUnaryMultiCallable[_security_service_pb2.DeleteUserRequest, _security_service_pb2.DeleteUserResponse]  # type: ignore[assignment]
-    """Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
-    UNKNOWN_CREDENTIAL.
+    """Deletes the passwords, the API tokens, the sessions, the stored groups and the ALLOW ACLs of a user. The user's alert rules, saved
+    searches and dashboards lose their owner. DENY ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
     """
     UnbindUsers: _aio.UnaryUnaryMultiCallable[_security_service_pb2.UnbindUsersRequest, _security_service_pb2.UnbindUsersResponse]  # type: ignore[assignment]
     """Releases names from their accounts at the identity provider, and revokes their sessions. The next account that logs in with such a
@@ -110,7 +110,7 @@ class SecurityServiceAsyncStub(SecurityServiceStub):
     ListTokens: _aio.UnaryUnaryMultiCallable[_security_service_pb2.ListTokensRequest, _security_service_pb2.ListTokensResponse]  # type: ignore[assignment]
     """Lists the API tokens, without their secrets."""
     CreateAcls: _aio.UnaryUnaryMultiCallable[_security_service_pb2.CreateAclsRequest, _security_service_pb2.CreateAclsResponse]  # type: ignore[assignment]
-    """Adds ACLs atomically. An ACL that already exists is not an error."""
+    """Adds ACLs atomically. An ACL that already exists is not an error. Fails with INVALID_REQUEST for a name that no topic can have."""
     DeleteAcls: _aio.UnaryUnaryMultiCallable[_security_service_pb2.DeleteAclsRequest, _security_service_pb2.DeleteAclsResponse]  # type: ignore[assignment]
     """Deletes the ACLs that match any of the filters, atomically."""
     ListAcls: _aio.UnaryUnaryMultiCallable[_security_service_pb2.ListAclsRequest, _security_service_pb2.ListAclsResponse]  # type: ignore[assignment]
@@ -160,8 +160,8 @@ class SecurityServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _security_service_pb2.DeleteUserRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_security_service_pb2.DeleteUserResponse, _abc.Awaitable[_security_service_pb2.DeleteUserResponse]]:
-        """Deletes the passwords, the API tokens, the sessions and the stored groups of a user. The user's ACLs and quotas remain. Fails with
-        UNKNOWN_CREDENTIAL.
+        """Deletes the passwords, the API tokens, the sessions, the stored groups and the ALLOW ACLs of a user. The user's alert rules, saved
+        searches and dashboards lose their owner. DENY ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
         """
 
     @_abc_1.abstractmethod
@@ -214,7 +214,7 @@ class SecurityServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _security_service_pb2.CreateAclsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_security_service_pb2.CreateAclsResponse, _abc.Awaitable[_security_service_pb2.CreateAclsResponse]]:
-        """Adds ACLs atomically. An ACL that already exists is not an error."""
+        """Adds ACLs atomically. An ACL that already exists is not an error. Fails with INVALID_REQUEST for a name that no topic can have."""
 
     @_abc_1.abstractmethod
     def DeleteAcls(

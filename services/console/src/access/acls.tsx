@@ -38,10 +38,10 @@ const typeName = (type: AclResourceType) =>
   AclResourceType[type]?.toLowerCase().replace("_", " ") ?? "";
 const typeLabel = (type: AclResourceType) =>
   type === AclResourceType.GROUP ? "consumer group" : typeName(type);
-const operationName = (acl: Acl) => AclOperation[acl.operation] ?? "";
+export const operationName = (acl: Acl) => AclOperation[acl.operation] ?? "";
 const userOf = (acl: Acl) => acl.principal.replace(/^(User|Group):/, "");
 
-function resourceName(acl: Acl): string {
+export function resourceName(acl: Acl): string {
   if (acl.resourceType === AclResourceType.CLUSTER) return "the cluster";
   return escaped(
     `${typeName(acl.resourceType)} ${acl.resourceName}${acl.patternType === AclPatternType.PREFIXED ? "*" : ""}`,
@@ -148,13 +148,21 @@ function AddDialog({ onClose }: { onClose: () => void }) {
   const [kind, setKind] = useState("User");
   async function add(form: FormData) {
     const name = textOf(form, "user").trim();
+    const resource = textOf(form, "resource").trim();
+    // The cluster accepts such ids, because Kafka's clients may use any text.
+    if (resourceType !== AclResourceType.TOPIC && resource.includes(",")) {
+      throw new Error(`Add one ACL for each ${typeLabel(resourceType)}.`);
+    }
+    if (name.length > 1 && name.endsWith("*") && name !== "User:*") {
+      throw new Error(`${name} cannot be a pattern. Enter one name, or * for all users.`);
+    }
     const acl = {
       principal: /^(User|Group):/.test(name) ? name : `${kind}:${name}`,
       permission: Number(textOf(form, "permission")),
       operation: Number(textOf(form, "operation")),
       host: textOf(form, "host").trim(),
       resourceType,
-      ...resourceOf(textOf(form, "resource").trim()),
+      ...resourceOf(resource),
     };
     const { created } = await security.createAcls({ acls: [acl] });
     return created.length ? "Added the ACL." : "This ACL already exists.";

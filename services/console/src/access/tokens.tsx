@@ -16,6 +16,7 @@ import { Badge, Card } from "../ui/layout";
 import { Notice } from "../ui/notices";
 import { Loaded } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
+import { ExistingGrants } from "./existing_grants";
 import { GrantFields, grantedAcls } from "./grants";
 import { AddressWarning } from "./local_name";
 import { UserName, useDisplayName } from "./user_name";
@@ -159,6 +160,7 @@ function CreateDialog({
         onChange={(event) => setTypedName(event.target.value)}
       />
       <AddressWarning name={typedName} />
+      <ExistingGrants name={typedName} />
       <div className="field-row">
         <Input label="Description" name="description" />
         <Select label="Expires" name="lifetime" options={LIFETIMES} />

@@ -14,6 +14,7 @@ import { Input, textOf } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
+import { ExistingGrants } from "./existing_grants";
 import { GrantFields, grantedAcls } from "./grants";
 import { AddressWarning } from "./local_name";
 
@@ -137,6 +138,7 @@ function CreateDialog({ onClose }: { onClose: () => void }) {
         onChange={(event) => setTypedName(event.target.value)}
       />
       <AddressWarning name={typedName} />
+      <ExistingGrants name={typedName} />
       <PasswordFields />
       <GrantFields />
     </FormDialog>
@@ -164,8 +166,9 @@ function PasswordDialog({ name, onClose }: { name: string; onClose: () => void }
 
 export function DeleteDialog({ name, onClose }: { name: string; onClose: () => void }) {
   async function remove() {
-    const { revokedTokenIds } = await security.deleteUser({ name });
-    return `Deleted the user ${name}, and revoked ${counted(revokedTokenIds.length, "token")}.`;
+    const { revokedTokenIds, deletedAcls } = await security.deleteUser({ name });
+    const tokens = counted(revokedTokenIds.length, "token");
+    return `Deleted the user ${name}, with ${tokens} and ${counted(deletedAcls.length, "grant")}.`;
   }
   return (
     <FormDialog
@@ -176,8 +179,8 @@ export function DeleteDialog({ name, onClose }: { name: string; onClose: () => v
       onClose={onClose}
     >
       <p>
-        This deletes the user’s password and stored groups, and revokes the user’s tokens and
-        sessions. The user’s ACLs and quotas remain.
+        This deletes the user’s password, tokens, sessions, stored groups and grants. The user’s
+        alert rules fail until an administrator adopts them. Denials and quotas remain.
       </p>
     </FormDialog>
   );

@@ -100,7 +100,7 @@ class AlertOverview(NamedTuple):
 
 
 def ownerless_rules(rules: Mapping[str, AlertRuleRecord]) -> list[str]:
-    """Return the names of the rules that an anonymous client has created."""
+    """Return the names of the rules of anonymous clients and of deleted users."""
     return [name for name, record in rules.items() if not record.owner.user]
 
 

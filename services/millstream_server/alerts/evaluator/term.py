@@ -34,6 +34,7 @@ from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.alerts.storage.records import FENCE
 from millstream_server.catalog.permissions import CatalogPermissions
 from millstream_server.search.standing.service import StandingQueries
+from millstream_server.security.serving.user_deletion import deleted_owner
 
 _log = structlog.get_logger()
 _RETRY_S = 0.1
@@ -287,6 +288,8 @@ class EvaluatorTerm:
         context = self._context
         image = self._context.cluster.image
         owner = image.catalog.rules[rule.name].owner
+        if owner == deleted_owner():  # The state gets no new reader, and no alert may resolve.
+            return True
         authorizer = context.authorizer
         try:
             caller = owner_caller(owner, authorizer, self._clock.wall_ms())

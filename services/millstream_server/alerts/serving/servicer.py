@@ -15,7 +15,7 @@ from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, Execute
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.alerts.kinds import selection_of, selection_of_event, watches_lines
-from millstream_server.alerts.owners import owner_of
+from millstream_server.alerts.owners import owner_of, owner_of_event
 from millstream_server.alerts.permissions import RulePermissions, names_group
 from millstream_server.alerts.serving.applying import apply_alerts
 from millstream_server.alerts.serving.destinations import Destinations
@@ -211,11 +211,12 @@ class AlertServicer:
         if limit > _EVENTS_MAX:
             raise invalid(f"limit: at most {_EVENTS_MAX} events can be returned")
         since_ms, _ = time_range(request.since, "", self._clock.wall_ms())
-        permissions = RulePermissions((await self._store.read(caller)).permissions)
+        transaction = await self._store.read(caller)
+        permissions = RulePermissions(transaction.permissions)
 
         def is_visible(event: pb.AlertEvent) -> bool:
             return request.name in ("", event.rule) and permissions.may_see_results(
-                event.owner, selection_of_event(event)
+                owner_of_event(event, transaction.image.catalog), selection_of_event(event)
             )
 
         events = await self._evaluation.history(is_visible, since_ms or 0, limit + 1, caller)

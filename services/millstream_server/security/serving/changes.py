@@ -88,28 +88,10 @@ def user_change(
         credentials=[
             records.credential_record(name, *credential) for credential in credentials.items()
         ],
-        removed_credentials=_credential_keys(name, request.deleted_mechanisms),
-    )
-
-
-def user_deletion(state: SecurityState, name: str) -> ChangeSecurity:
-    """Remove the passwords, tokens and stored groups of a user, and the sessions and groups under
-    the other names of the user's account. The names stay bound, because their ACLs remain. Raises
-    ServiceError UNKNOWN_CREDENTIAL."""
-    account = state.provider_accounts.get(name)
-    names = state.names_of(account) if account else {name}
-    token_ids = {token.token_id for token in state.tokens.values() if token.user == name}
-    token_ids.update(state.session_ids(names))
-    with_groups = sorted(names & state.provider_users.keys())
-    if not token_ids and not state.has_password(name) and not with_groups:
-        advice = "; `millstream user unbind` releases the name" if account else ""
-        raise ServiceError(
-            Reason.UNKNOWN_CREDENTIAL, f"user {name!r} has no password or token{advice}"
-        )
-    return ChangeSecurity(
-        removed_credentials=_credential_keys(name, scram.HASH_NAMES),
-        removed_token_ids=sorted(token_ids),
-        removed_provider_users=with_groups,
+        removed_credentials=[
+            ScramCredentialRecord(user=name, mechanism=mechanism)
+            for mechanism in request.deleted_mechanisms
+        ],
     )
 
 
@@ -223,12 +205,6 @@ def quota_change(request: pb.AlterQuotasRequest) -> ChangeSecurity:
         quotas=[QuotaRecord(entity=entity, key=key, value=request.set[key]) for key in request.set],
         removed_quotas=[QuotaRecord(entity=entity, key=key) for key in set(request.unset)],
     )
-
-
-def _credential_keys(
-    name: str, mechanisms: Iterable[scram.Mechanism]
-) -> list[ScramCredentialRecord]:
-    return [ScramCredentialRecord(user=name, mechanism=mechanism) for mechanism in mechanisms]
 
 
 def _invalid(problem: str) -> ServiceError:

@@ -9,13 +9,18 @@ from typing import Any
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata import adopted_grants
 from millstream_metadata import security_records as records
+from millstream_metadata.image import Image
 from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import allows
 from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, ClusterLogTopics
 from millstream_metadata.security.principals import NO_GROUPS, principal_text
 from millstream_metadata.security_state import USER_PREFIX, QuotaEntity, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
+from millstream_protocol.v1.controller_service_pb2 import (
+    AlterCatalog,
+    AlterSecurity,
+    ExecuteRequest,
+)
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.watch_streams import out_of_touch
@@ -32,7 +37,7 @@ from millstream_server.security.authorization.permissions import (
     all_permissions,
     allowed_permissions,
 )
-from millstream_server.security.serving import acl_changes, changes
+from millstream_server.security.serving import acl_changes, changes, user_deletion
 from millstream_server.security.serving.guard import Guard
 
 _NAMED_RESOURCES_MAX = 1_000
@@ -125,11 +130,20 @@ class SecurityServicer:
     async def delete_user(
         self, request: pb.DeleteUserRequest, caller: Caller
     ) -> pb.DeleteUserResponse:
-        """Delete the passwords, tokens, sessions and stored groups of a user."""
-        change = changes.user_deletion(await self.current_state(), request.name)
-        caller.add_to_audit({"token_ids": listed(change.removed_token_ids)})
+        """Delete the credentials and grants of a user, and disown the user's items. The revocation
+        comes first, so that the user can neither add an item nor delay it by editing one."""
+        image = await self._current_image()
+        names = user_deletion.names_of(image.security, request.name)
+        change = user_deletion.revocation(image.security, image.catalog, request.name)
+        grants = _acl_texts(change.removed_acls)
+        caller.add_to_audit({"token_ids": listed(change.removed_token_ids), **grants})
         await self.commit(change, caller)
-        return pb.DeleteUserResponse(revoked_token_ids=change.removed_token_ids)
+        while items := user_deletion.disowning((await self._current_image()).catalog, names):
+            write = ExecuteRequest(alter_catalog=AlterCatalog(change=items))
+            await self._plane.execute(write, caller=caller)
+        return pb.DeleteUserResponse(
+            revoked_token_ids=change.removed_token_ids, deleted_acls=change.removed_acls
+        )
 
     async def unbind_users(
         self, request: pb.UnbindUsersRequest, caller: Caller
@@ -317,10 +331,13 @@ class SecurityServicer:
 
     async def current_state(self) -> SecurityState:
         """Return the state that a change is based on. Raises ServiceError."""
+        return (await self._current_image()).security
+
+    async def _current_image(self) -> Image:
         if not self._plane.in_touch():
             raise out_of_touch()
         try:
-            return (await self._plane.read_barrier()).security
+            return await self._plane.read_barrier()
         except ServiceError as error:
             raise ServiceError(Reason.UNAVAILABLE, error.message, indeterminate=False) from None
 

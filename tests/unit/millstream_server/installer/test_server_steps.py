@@ -100,13 +100,17 @@ def test_a_deleted_first_user_differs_from_an_interrupted_run(tmp_path):
         settings = {"bootstrap.servers": secured.addresses[0], "token": secured.admin_token}
         invocation = Invocation(Output(), settings)
         with invocation.admin() as admin:
-            assert not server.has_had_users(invocation, admin)
+
+            def creates_user(folder):
+                (tmp_path / folder).mkdir(exist_ok=True)
+                server.ensure_first_user(invocation, admin, tmp_path / folder)
+                return bool(admin.list_users())
+
             admin.create_acls([Acl("Group:a", "READ", "TOPIC", "logs")])
-            assert server.has_had_users(invocation, admin)
+            assert not creates_user("with groups")
             admin.delete_acls([AclFilter()])
             admin.create_acls(granted_acls("User:admin", None, None, None, None, is_admin=True))
-            assert not server.has_had_users(invocation, admin)
-            admin.alter_user("admin", password="a long enough password")
-            assert server.has_had_users(invocation, admin)
+            assert creates_user("interrupted")
             admin.delete_user("admin")
-            assert server.has_had_users(invocation, admin)
+            assert not creates_user("interrupted")
+            assert creates_user("new")

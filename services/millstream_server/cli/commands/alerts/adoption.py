@@ -35,8 +35,8 @@ def adopt(
 ) -> None:
     """Become the owner of rules, as an administrator.
 
-    Use `--all` after you have turned on security, and name the rules of a deleted user. The rules
-    then search with your permissions, so their destinations may receive lines from more topics.
+    Use `--all` after you have turned on security or deleted a user. The rules then search with your
+    permissions, so their destinations may receive lines from more topics.
     A rule keeps its firing alerts and its history if you may read all of its topics.
     """
     if bool(names) == everything:

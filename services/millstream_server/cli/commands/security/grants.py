@@ -2,11 +2,12 @@
 
 import shlex
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from millstream.shared.wording import counted
+from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import (
     EVERYONE,
@@ -120,6 +121,12 @@ class Grant:
         self._acls = granted_acls(self._principal, read, write, groups, transactional_ids, is_admin)
         #: The ACLs that ``apply`` added, or would add in a dry run.
         self.added: list[Acl] = []
+        #: The ACLs for the user and for all users that ``apply`` found.
+        self.existing: list[Acl] = []
+
+    def as_document(self) -> dict[str, Any]:
+        """Return the fields that describe the ACLs in the result of a command."""
+        return {"addedAcls": document(self.added), "existingAcls": document(self.existing)}
 
     def apply(self, invocation: Invocation, admin: "Admin") -> None:
         """Add and print the ACLs, and warn if they are not what decides the user's access."""
@@ -127,7 +134,7 @@ class Grant:
 
         output = invocation.output
         try:
-            existing = [
+            self.existing = [
                 acl for acl in admin.list_acls() if acl.principal in (self._principal, EVERYONE)
             ]
             if not invocation.dry_run:
@@ -139,13 +146,13 @@ class Grant:
                     "`millstream acl allow`"
                 )
             raise
-        self.added = [acl for acl in self._acls if acl not in existing]
+        self.added = [acl for acl in self._acls if acl not in self.existing]
         if self.added:
             verb = "would add" if invocation.dry_run else "added"
             output.note(f"{verb} these ACLs:{acl_output.acl_lines(self.added)}")
-        elif self._acls:
-            output.note(f"{self._user} already has these permissions")
-        self._warn(invocation, admin, [acl for acl in existing if acl not in self._acls])
+        if kept := [acl for acl in self._acls if acl in self.existing]:
+            output.note(f"{self._user} already has these permissions:{acl_output.acl_lines(kept)}")
+        self._warn(invocation, admin, [acl for acl in self.existing if acl not in self._acls])
 
     def _other_credentials(self, invocation: Invocation, admin: "Admin") -> int:
         """Count the user's password and tokens, except for the one that was just created."""
@@ -164,9 +171,9 @@ class Grant:
             )
         decision = admin.check_access(self._principal, "DESCRIBE", "CLUSTER")
         if decision.allowed and decision.acl is None:
-            output.note(f"warning: {user} is a super user, so ACLs do not restrict it")
+            output.warn(f"warning: {user} is a super user, so ACLs do not restrict it")
         elif further:
-            output.note(f"warning: these ACLs also apply to {user}:{acl_output.acl_lines(further)}")
+            output.warn(f"warning: these ACLs also apply to {user}:{acl_output.acl_lines(further)}")
         elif not self._acls:
             output.note(
                 f"{user} has no permissions yet; add some with, for example, "

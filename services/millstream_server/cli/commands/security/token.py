@@ -91,7 +91,7 @@ def create(
         try:
             grant.apply(invocation, admin)
         finally:
-            result = {**document(token.info), "addedAcls": document(grant.added)}
+            result = {**document(token.info), **grant.as_document()}
             destination.deliver("secret", token.secret, result)
 
 

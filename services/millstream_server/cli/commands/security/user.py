@@ -1,6 +1,5 @@
 """``millstream user``: create, passwd, delete, unbind, list."""
 
-import shlex
 from collections import Counter
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -10,10 +9,12 @@ from millstream.shared.wording import counted
 from millstream_server.cli.admin.display_names import user_label
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import grants
+from millstream_server.cli.commands.security.acl_output import acl_lines
 from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
 from millstream_server.cli.commands.security.resources import USER_PREFIX
 from millstream_server.cli.commands.security.users import (
     check_lockout,
+    check_name,
     check_password_name,
     obtain_password,
     suggest_user,
@@ -24,7 +25,7 @@ from millstream_server.cli.invocation.names import complete_user
 from millstream_server.cli.invocation.output import Column, Table
 
 if TYPE_CHECKING:
-    from millstream import Admin
+    from millstream import Acl, Admin
 
 _USER = Annotated[
     str, typer.Argument(metavar="USER", help="The name of the user.", autocompletion=complete_user)
@@ -91,7 +92,7 @@ def create(
         try:
             grant.apply(invocation, admin)
         finally:
-            result = {"name": name, "addedAcls": document(grant.added)}
+            result = {"name": name, **grant.as_document()}
             _show(invocation, result, password, destination)
 
 
@@ -124,34 +125,63 @@ def passwd(
 
 
 def delete(invocation: Invocation, name: _USER) -> None:
-    """Delete the password, the tokens, the sessions and the stored groups of a user.
+    """Delete a user with their password, tokens, sessions, stored groups and grants.
 
-    The user's alert rules then fail. The user's ACLs and quotas remain, because they also apply to
-    a certificate or a JWT with the same name. For the same reason, a name from single sign-on stays
-    bound to its account until `millstream user unbind`.
+    The user's alert rules, saved searches and dashboards lose their owner, and the rules fail until
+    `millstream alert adopt`. Denials and quotas remain, because they also apply to a certificate or
+    a JWT with the same name. A name from single sign-on stays bound to its account until
+    `millstream user unbind`.
     """
-    from millstream import AclFilter
-
     output = invocation.output
     with invocation.admin() as admin:
         users = _users(admin)
-        if name not in users:
+        if name not in users:  # The grants of a name such as `*` are not one user's.
+            check_name(name)
+        principals = _principals_of(admin, name)
+        granted = _grants_of(admin, principals)
+        if name not in users and not granted and not _owns_items(admin, USER_PREFIX + name):
             raise CommandError(f"there is no user {name!r}; {suggest_user(name, users)}")
-        count = users[name]["tokenCount"]
-        tokens = f" and {counted(count, 'token')}" if count else ""
-        has_acls = bool(admin.list_acls(AclFilter(USER_PREFIX + name)))
+        count = users[name]["tokenCount"] if name in users else 0
+        subject = f"user {name}" + (f" and {counted(count, 'token')}" if count else "")
+        if granted:
+            output.note(f"the grants of {name} are deleted with the user:{acl_lines(granted)}")
         if invocation.dry_run:
-            output.note(f"would delete user {name}{tokens}")
+            output.note(f"would delete {subject}")
             return
-        invocation.confirm(f"Delete user {name}{tokens}?")
+        decision = admin.check_access(USER_PREFIX + name, "DESCRIBE", "CLUSTER")
+        is_caller = admin.describe_caller().principal in principals
+        invocation.confirm(f"Delete {subject}?")
         revoked = admin.delete_user(name)
-    output.note(f"deleted user {name}{tokens}")
-    if has_acls:
-        output.note(
-            "the user's ACLs remain, and would apply to a new user of that name; "
-            f"`millstream acl delete {shlex.quote(name)}` deletes them"
+        # A node that is not upgraded yet keeps the grants.
+        kept = _grants_of(admin, principals) if granted and not is_caller else []
+    output.note(f"deleted {subject}")
+    if decision.allowed and decision.acl is None:
+        output.warn(f"warning: remove {USER_PREFIX}{name} from super.users on every node")
+    if kept:
+        raise CommandError(
+            f"these grants remain; repeat the command when all nodes are upgraded:{acl_lines(kept)}"
         )
-    output.show({"name": name, "revokedTokenIds": revoked})
+    output.show({"name": name, "revokedTokenIds": revoked, "deletedAcls": document(granted)})
+
+
+def _principals_of(admin: "Admin", name: str) -> set[str]:
+    """Return the principal of a user, and those of the other names of the user's account."""
+    ids = {bound.name: (bound.issuer, bound.subject) for bound in admin.list_provider_accounts()}
+    names = {name, *(other for other in ids if ids[other] == ids.get(name))}
+    return {USER_PREFIX + each for each in names}
+
+
+def _grants_of(admin: "Admin", principals: set[str]) -> list["Acl"]:
+    acls = admin.list_acls()
+    return [acl for acl in acls if acl.principal in principals and acl.permission == "ALLOW"]
+
+
+def _owns_items(admin: "Admin", principal: str) -> bool:
+    return (
+        any(alert.owner == principal for alert in admin.list_alerts())
+        or any(search.owner == principal for search in admin.list_saved_searches())
+        or any(dashboard.owner == principal for dashboard in admin.list_dashboards())
+    )
 
 
 def unbind(
