@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 import millstream._client.loop_thread  # noqa: F401
+from millstream._client.clock import Real
 from millstream._client.exit_status import fail_at_exit
 from millstream._client.fork import watch_forks
 from millstream._client.sigterm import DelayedSigterm, ignores_sigterm
@@ -31,12 +32,13 @@ class ExitHooks:
     """The functions that run when this process exits."""
 
     def __init__(self) -> None:
-        self._at_exit: list[Callable[[], None]] = []
+        self._at_exit: list[Callable[[], None]] = [_finish_clients]
         self._at_kill: list[Callable[[], None]] = []
         self._owners: weakref.WeakSet[object] = weakref.WeakSet()
         self._watches_celery = False
         self._sigterm = DelayedSigterm(self._killed)
         watch_forks(self)
+        atexit.register(_finish_clients)
 
     def register(self, at_exit: Callable[[], None], at_kill: Callable[[], None]) -> None:
         """Call ``at_exit`` like an ``atexit`` function, also in a ``multiprocessing`` worker.
@@ -76,8 +78,14 @@ class ExitHooks:
             atexit.register(function)
 
     def _killed(self, **_: object) -> None:
-        for function in self._at_kill:  # The clients are first, because they may log.
+        """Let all finish at the same time. Otherwise their waits for an unreachable cluster would
+        add up, and SIGKILL would arrive before the log lines are in the spool."""
+        deadline_s = Real.monotonic() + _KILL_WAIT_S
+        threads = _start_finishing_clients()
+        for function in self._at_kill:
             function()
+        for thread in threads:
+            thread.join(max(0.0, deadline_s - Real.monotonic()))
 
 
 class ExitAware(Protocol):
@@ -114,23 +122,20 @@ def _finish_clients() -> None:
         fail_at_exit()
 
 
-def _finish_clients_before_kill() -> None:
-    clients = [client for client, even_if_killed in list(_clients.items()) if even_if_killed]
-    if not clients or ignores_sigterm():  # A process that continues needs its transactions.
-        return
-
-    def finish() -> None:
-        for client in clients:
-            client.on_exit()
-
-    thread = BackgroundThread(finish, "millstream-exit")
-    try:
-        thread.start_unlisted()
-    except RuntimeError:  # Python is already exiting, and starts no more threads.
-        finish()
-    else:
-        thread.join(_KILL_WAIT_S)
+def _start_finishing_clients() -> list[BackgroundThread]:
+    if ignores_sigterm():  # A process that continues needs its transactions.
+        return []
+    threads = []
+    for client, even_if_killed in list(_clients.items()):
+        if even_if_killed:
+            thread = BackgroundThread(client.on_exit, "millstream-exit")
+            try:
+                thread.start_unlisted()
+            except RuntimeError:  # Python is already exiting, and starts no more threads.
+                client.on_exit()
+            else:
+                threads.append(thread)
+    return threads
 
 
 exit_hooks = ExitHooks()
-exit_hooks.register(_finish_clients, _finish_clients_before_kill)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from queue import Empty
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from millstream._threads import BackgroundThread, SimpleQueue, original
 
@@ -47,17 +47,8 @@ class DelayedSigterm:
                 after_in_child=self._in_child,
             )
 
-    def __eq__(self, other: object) -> bool:
-        """Equal ``SIG_DFL``, so that code which only replaces the default action replaces this."""
-        return other is self or other is signal.SIG_DFL
-
-    def __hash__(self) -> int:
-        return hash(signal.SIG_DFL)
-
-    def __call__(self, *_: object) -> None:
+    def _handle(self) -> None:
         """Handle the signal in the main thread."""
-        if not self._is_installed():
-            return  # the application's own handler has called the previous one
         try:
             BackgroundThread(self._terminate, "millstream-sigterm").start_unlisted()
         except RuntimeError:
@@ -67,28 +58,26 @@ class DelayedSigterm:
 
     def install(self) -> None:
         """Do nothing outside the main thread, or if the application handles or ignores SIGTERM."""
-        if signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL or sys.platform == "win32":
+        if sys.platform == "win32":
             return
         # The thread may be the wrong one, and the process may be out of descriptors or threads.
-        with suppress(ValueError, AttributeError, OSError, RuntimeError):
-            if _action() is not None:
-                return  # Python does not know the handlers of a host such as uWSGI
-            signal.signal(signal.SIGTERM, self)
+        try:
+            if _action() is not None:  # This also finds the handler of a host such as uWSGI.
+                return
+            signal.signal(signal.SIGTERM, _HiddenHandler(self._handle))
             atexit.unregister(self._at_exit)
             atexit.register(self._at_exit)
             self._stop_alarm()
             self._alarm = _Alarm(self._terminate)
+        except ValueError, AttributeError, OSError, RuntimeError:
+            return
 
     def uninstall(self) -> None:
         """Restore the default action. Does nothing outside the main thread."""
-        if self._is_installed():
-            with suppress(ValueError):
+        with suppress(ValueError):
+            if self._alarm is not None and self._alarm.is_armed():
                 signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        if not self._is_installed():
             self._stop_alarm()
-
-    def _is_installed(self) -> bool:
-        return signal.getsignal(signal.SIGTERM) is self
 
     def _stop_alarm(self) -> None:
         alarm, self._alarm = self._alarm, None
@@ -131,6 +120,28 @@ class DelayedSigterm:
         self._forking.clear()
 
 
+class _HiddenHandler(int):
+    """A handler that ``signal.getsignal`` and ``signal.signal`` report as ``SIG_DFL``, because they
+    convert the number zero to that constant.
+
+    Programs ask for the previous handler in order to call it, to restore it, or to leave the signal
+    to its owner. A visible handler would change their decision, and some would then never exit.
+    """
+
+    _function: Callable[[], None]
+
+    def __new__(cls, function: Callable[[], None]) -> Self:
+        handler = super().__new__(cls, signal.SIG_DFL)
+        handler._function = function
+        return handler
+
+    def __int__(self) -> int:
+        raise TypeError("signal.signal must not replace this handler with its number")
+
+    def __call__(self, *_: object) -> None:
+        self._function()
+
+
 class _Alarm:
     """Calls a function in its own thread at SIGTERM, until the signal's action is changed."""
 
@@ -141,20 +152,22 @@ class _Alarm:
         self._reader, self._writer = os.pipe()
         self._is_open = True
         os.set_blocking(self._writer, False)
+        faulthandler.register(signal.SIGTERM, self._writer, all_threads=False, chain=True)
+        self._action = _action()
         try:
             BackgroundThread(self._read, "millstream-sigterm").start_unlisted()
         except RuntimeError:
+            self._disarm()
             self._close()
             raise
-        faulthandler.register(signal.SIGTERM, self._writer, all_threads=False, chain=True)
-        self._action = _action()
+
+    def is_armed(self) -> bool:
+        """False once the signal's action has been changed."""
+        return _action() == self._action
 
     def stop(self) -> None:
         """Stop the thread, and leave the signal's handler in place."""
-        action = _action()
-        faulthandler.unregister(signal.SIGTERM)  # This restores the action that it has replaced.
-        if action != self._action:
-            _c_api().set_action(signal.SIGTERM, action)
+        self._disarm()
         with suppress(OSError, Empty):
             if self._is_open and self._pid == os.getpid():
                 os.write(self._writer, _STOP)
@@ -166,10 +179,18 @@ class _Alarm:
         with suppress(OSError):
             data = os.read(self._reader, 1)
         # A daemon may close all descriptors, whose numbers then belong to other files.
-        self._is_open = bool(data)
+        if not data and self._is_open:
+            self._is_open = False
+            self._disarm()
         self._has_read.put(None)
         if data not in (b"", _STOP):
             self._function()
+
+    def _disarm(self) -> None:
+        action = _action()
+        faulthandler.unregister(signal.SIGTERM)  # This restores the action that it has replaced.
+        if action != self._action:
+            _c_api().set_action(signal.SIGTERM, action)
 
     def _close(self) -> None:
         if self._is_open:

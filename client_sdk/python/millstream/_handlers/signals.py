@@ -94,8 +94,6 @@ def _restore() -> None:
 def _in_child() -> None:
     """Let the child of a handler, such as a process of a pool, be terminated as usual."""
     _listeners.clear()
-    if signal.SIGTERM in _replaced:  # It may be a ``DelayedSigterm`` of the parent.
-        _replaced[signal.SIGTERM] = signal.SIG_DFL
     _restore()
 
 

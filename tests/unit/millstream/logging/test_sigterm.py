@@ -1,6 +1,8 @@
 """An unhandled SIGTERM loses no line, and otherwise acts as it does without the handler."""
 
 import signal
+import subprocess
+import sys
 
 import pytest
 
@@ -66,7 +68,7 @@ def test_sigterm_delivers_the_lines_of_a_program_with_gevent(status_of):
 
 @pytest.mark.parametrize(
     "then",
-    ["pass", "previous(*args)", "signal.signal(signal.SIGTERM, previous)"],
+    ["pass", "callable(previous) and previous(*args)", "signal.signal(signal.SIGTERM, previous)"],
     ids=["alone", "calls the previous handler", "restores the previous handler"],
 )
 def test_the_programs_own_sigterm_handler_decides_about_its_exit(status_of, then):
@@ -76,13 +78,44 @@ def stop(*args):
     {then}
     stops.append(None)
 previous = signal.signal(signal.SIGTERM, stop)
-assert previous == signal.SIG_DFL
+assert previous is signal.SIG_DFL
 terminate()
 wait_for(stops)
 time.sleep(0.5)
 sys.exit(7)
 """
     assert status_of(code) == 7
+
+
+def test_a_handler_that_chains_to_the_previous_one_still_stops_the_program(status_of):
+    code = """
+def stop(*args):
+    handler.flush()
+    if callable(previous):
+        previous(*args)
+    else:
+        sys.exit(7)
+previous = signal.signal(signal.SIGTERM, stop)
+terminate()
+time.sleep(3)
+"""
+    assert status_of(code) == 7
+
+
+def test_sigterm_does_not_write_to_the_files_of_a_daemon_that_has_closed_all_others(tmp_path):
+    code = """
+import os, signal, sys, time
+from millstream.logging import MillstreamHandler
+MillstreamHandler(bootstrap_servers="127.0.0.1:1", spool=False)
+time.sleep(0.2)
+os.closerange(3, 100)
+files = [open(sys.argv[1], "a") for _ in range(20)]
+time.sleep(0.5)
+signal.raise_signal(signal.SIGTERM)
+time.sleep(600)
+"""
+    done = subprocess.run([sys.executable, "-c", code, tmp_path / "data"], timeout=120)
+    assert (done.returncode, (tmp_path / "data").read_text()) == (-signal.SIGTERM, "")
 
 
 def test_asyncios_sigterm_handler_decides_about_the_exit(status_of):
@@ -95,6 +128,25 @@ async def main():
 asyncio.run(main())
 """
     assert status_of(code) == 0
+
+
+def test_a_stalled_producer_does_not_hold_back_the_lines_or_other_producers(status_of):
+    code = """
+from millstream._client.process_exit import watch_exit
+class Stalled:
+    def on_exit(self):
+        both.wait()
+        wait_for(closed)
+        os._exit(7)
+both, closed, on_exit = threading.Barrier(2), [], handler.on_exit
+handler.on_exit = lambda **options: (on_exit(**options), closed.append(None))
+clients = [Stalled(), Stalled()]
+for client in clients:
+    watch_exit(client, even_if_killed=True)
+terminate()
+time.sleep(600)
+"""
+    assert status_of(code) == 7
 
 
 def test_terminating_a_new_child_kills_it_and_not_its_parent(status_of):
