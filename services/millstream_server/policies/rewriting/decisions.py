@@ -147,9 +147,9 @@ def _removed_by(
     records = records.decoded
     if _has_any(is_match):
         is_match = is_match & ~records.having_headers(ORIGIN_HEADERS)
-        if rule.where and rule.reads_schemas:
+        if rule.where:
             is_match &= ~records.with_unreadable_part()
-        elif rule.where.strip():
+        if rule.where.strip() and not rule.reads_schemas:
             # The first schema pauses a drop that predates schemas, but its task may be queued.
             is_match &= ~records.with_schema()
     if not _has_any(is_match):

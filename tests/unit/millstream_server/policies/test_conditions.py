@@ -110,4 +110,5 @@ def test_a_line_that_is_nested_too_deeply_is_masked_and_kept(where, short_lines)
     deep = '{"service":"shop","a":' + "[" * 200_000 + "]" * 200_000 + "}"
     texts = [*["{}"] * short_lines, deep]
     assert deep in unaffected(PolicyRule("p", where, 0.0), texts)
+    assert deep in unaffected(PolicyRule("p", where, 0.0, reads_schemas=False), texts)
     assert deep not in unaffected(PolicyRule("p", where, 1.0, MASK), texts)
