@@ -12,6 +12,7 @@ from millstream.shared.units import without_unit
 from millstream_metadata.security.acls import normalized_host
 from millstream_metadata.security.principals import check_text
 from millstream_metadata.security_records import ITEMS_MAX
+from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
 from millstream_protocol.errors import ServiceError
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.commands.alerts.rule_file import RuleFile
@@ -62,6 +63,8 @@ class DeclaredTopic(YamlMapping, frozen=True):
 
 def _as_stored(setting: str, text: str) -> str:
     """Spell a value as brokers store it, so that an unchanged setting is not applied again."""
+    if setting == DEAD_LETTER_SOURCES_KEY.name:  # A topic may be named 2026_01.
+        return text
     if text.lower() in ("true", "false"):
         return text.lower()
     with suppress(ValueError):
