@@ -1,6 +1,7 @@
 """Voters with empty folders: at the first installation, as late voters, and after a lost disk."""
 
 from collections import Counter
+from itertools import cycle, islice
 
 import pytest
 
@@ -269,6 +270,23 @@ def test_a_voter_that_restarts_before_the_first_election_needs_all_reports_again
     restart(cluster, C)
     let_each_stand(cluster, A, B, C)
     assert all(cluster[node].core.history_id for node in cluster.ids)
+
+
+@pytest.mark.parametrize("killed", [(A,), (B,), (C,), (A, B), (A, C), (B, C), (A, B, C)])
+@pytest.mark.parametrize("messages", range(7))
+def test_a_first_start_finishes_after_kills_at_any_step(messages, killed):
+    """C receives nothing, so it has not witnessed the history whose first entry A may have."""
+    cluster = reported()
+    cluster[A].campaign()
+    for link in islice(cycle([(A, B), (B, A)]), messages):
+        cluster.network.deliver(*link)
+        cluster.tick_later(A, 60)
+    cluster.network.lose(A, C)
+    for node in killed:
+        restart(cluster, node)
+    cluster.step()
+    let_each_stand(cluster, C, B, A)
+    assert any(cluster[node].is_current for node in cluster.ids)
 
 
 def test_a_voter_with_outdated_reports_begins_no_history_with_a_voter_that_lost_its_disk():
