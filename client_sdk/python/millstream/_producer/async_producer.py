@@ -47,6 +47,7 @@ from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
 from millstream._producer.delays import Delays
 from millstream._producer.dispatcher import ProducerDispatcher
+from millstream._producer.handler_sends import current_sends
 from millstream._producer.inputs import Inputs, check_all_taken
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_async
@@ -226,6 +227,8 @@ class AsyncProducer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
+        if (of_handler := current_sends()) is not None:
+            of_handler.add(place)
         receipt = AsyncReceipt(place)
         if self._yield_to_loop:
             self._yield_to_loop = False
@@ -260,10 +263,13 @@ class AsyncProducer(UnsupportedProducerNames):
             if self._order.lines and self._order.has_line(topic_name(topic)):
                 raise BufferFullError("earlier sends to this topic are still waiting")
             record = topic, value, key, headers, partition, timestamp_ms, on_delivery
-            return AsyncReceipt(self._core.append(*record) or self._append_now(*record))
+            place = self._core.append(*record) or self._append_now(*record)
         except BaseException as error:
             sends.fail(error)
             raise
+        if (of_handler := current_sends()) is not None:
+            of_handler.add(place)
+        return AsyncReceipt(place)
 
     def _append_now(
         self, topic: str | TopicFor[Any], value: Any, key: Any, headers: HeadersInput, *rest: Any
@@ -329,6 +335,8 @@ class AsyncProducer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
+        if (of_handler := current_sends()) is not None:
+            of_handler.add_runs(receipts.runs)
         await asyncio.sleep(0)  # The event loop sends the full batches.
         return receipts
 

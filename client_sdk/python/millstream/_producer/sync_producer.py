@@ -40,6 +40,7 @@ from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
 from millstream._producer.delays import Delays
 from millstream._producer.dispatcher import ProducerDispatcher
+from millstream._producer.handler_sends import current_sends
 from millstream._producer.inputs import Inputs, check_all_taken
 from millstream._producer.intake import BatchSlot, HeadersInput
 from millstream._producer.process_loops import OnCommit, ProcessInput, run_blocking
@@ -207,6 +208,8 @@ class Producer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
+        if (of_handler := current_sends()) is not None:
+            of_handler.add(place)
         return Receipt(place)
 
     def send_and_wait(
@@ -257,10 +260,13 @@ class Producer(UnsupportedProducerNames):
             except UnknownPartitionError:
                 place = None
             if place is None:
-                self._produce_later(topic, value, key, headers, partition, timestamp, on_delivery)
+                record = topic, value, key, headers, partition, timestamp, on_delivery
+                place = self._produce_later(*record)
         except BaseException as error:
             sends.fail(error)
             raise
+        if (of_handler := current_sends()) is not None:
+            of_handler.add(place)
 
     def send_many(
         self,
@@ -289,6 +295,8 @@ class Producer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
+        if (of_handler := current_sends()) is not None:
+            of_handler.add_runs(receipts.runs)
         return receipts
 
     def _send_many(

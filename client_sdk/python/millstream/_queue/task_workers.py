@@ -9,6 +9,7 @@ from typing import Any
 from millstream._handlers.checks import is_async
 from millstream._handlers.signals import Interrupted, on_stop_signals
 from millstream._handlers.threads import HandlerThreads
+from millstream._producer.handler_sends import HandlerSends, collected_sends
 from millstream._queue.handlers import deserialize
 from millstream._queue.job import Job
 from millstream._queue.workers import WorkerPool
@@ -58,7 +59,8 @@ class TaskWorkers(WorkerPool):
             try:
                 await self._wakes.get()
                 self._busy.add(number)
-                await self._run_ready_jobs(number)
+                with collected_sends() as sends:
+                    await self._run_ready_jobs(number, sends)
             except asyncio.CancelledError:
                 # Only `process` may end a worker, but a handler can cancel its own task.
                 _uncancel(self._tasks[number])
@@ -67,7 +69,7 @@ class TaskWorkers(WorkerPool):
                 self._busy.discard(number)
                 self._session.outbox.notify()
 
-    async def _run_ready_jobs(self, number: int) -> None:
+    async def _run_ready_jobs(self, number: int, sends: HandlerSends) -> None:
         session, deserializers, running = self._session, self._deserializers, self._running
         take, now_ms = session.member.take, session.now_ms
         handler = self._handler if self._threads is None else self._call_in_thread
@@ -88,9 +90,12 @@ class TaskWorkers(WorkerPool):
                 result = await handler(job)
                 while result is not None and iscoroutine(result):
                     result = await result
+                if sends.places:
+                    await sends.wait_async()
             except GeneratorExit:  # The event loop was closed.
                 raise
             except BaseException as error:  # noqa: BLE001 - SystemExit is raised by `process`
+                sends.places.clear()
                 self._raised(job, error)
                 _uncancel(self._tasks[number])
             else:

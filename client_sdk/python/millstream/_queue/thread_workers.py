@@ -9,6 +9,7 @@ from queue import Empty
 from millstream._client.loop_thread import SIGNALS_S, LoopThread
 from millstream._errors import ForkedError
 from millstream._handlers.signals import Interrupted, on_stop_signals
+from millstream._producer.handler_sends import HandlerSends, collected_sends
 from millstream._queue.handlers import deserialize
 from millstream._queue.job import Job
 from millstream._queue.workers import WorkerPool
@@ -82,12 +83,13 @@ class ThreadWorkers(WorkerPool):
                 continue
             try:
                 self._busy.add(number)
-                self._run_ready_jobs(is_caller)
+                with collected_sends() as sends:
+                    self._run_ready_jobs(is_caller, sends)
             finally:
                 self._busy.discard(number)
                 self._session.outbox.notify()
 
-    def _run_ready_jobs(self, is_caller: bool) -> None:
+    def _run_ready_jobs(self, is_caller: bool, sends: HandlerSends) -> None:
         session, handler, deserializers = self._session, self._handler, self._deserializers
         take, now_ms = session.member.take, session.now_ms
         while not (session.is_stopping or self._has_ended):
@@ -101,9 +103,12 @@ class ThreadWorkers(WorkerPool):
                     if deserializers is not None:
                         deserialize(job, deserializers)
                     result = handler(job)
+                    if sends.places:
+                        sends.wait()
                 finally:
                     self._may_interrupt = False
             except BaseException as error:  # noqa: BLE001 - SystemExit is raised by `process`
+                sends.places.clear()
                 self._raised(job, error)
             else:
                 if result is None:
