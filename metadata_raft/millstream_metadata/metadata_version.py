@@ -33,6 +33,8 @@ GRANT_SOURCES_VERSION = 18
 COMPACTED_MASKS_VERSION = 18
 #: The version from which the cluster can forget a deleted backup (release 0.8.0).
 FORGOTTEN_BACKUPS_VERSION = 18
+#: The version from which every broker lets queues hold back the default retention (release 0.8.0).
+QUEUE_REGISTRATION_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 #: Why a node stops that has met running nodes below ``OLDEST_VERSION``.

@@ -104,6 +104,9 @@ class QueueMember(AbstractContextManager):
         [result] = self._call(self._stub.Acknowledge, request).results
         assert not result.lost_offsets
 
+    def leave(self):
+        self._call(self._stub.Acknowledge, pb.AcknowledgeRequest(**self._ids, leave=True))
+
     def drain(self, depth=0):
         """Accept records until this many are unfinished, and return them by ascending offset."""
         records = []

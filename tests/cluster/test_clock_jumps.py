@@ -172,7 +172,7 @@ def test_a_jump_neither_hastens_nor_strands_delayed_jobs(server, capsys, is_acce
         if is_accepted:
             assert "accept-clock --keep-ages`" in server.findings()["CLOCK_JUMPED"].text
             server.run("cluster accept-clock --yes")
-            assert "raise retention.ms of jobs first" in capsys.readouterr().err
+            assert "is set for jobs: raise it first" in capsys.readouterr().err
         else:
             server.set_clock(0)
             server.cluster.advance(3600)

@@ -9,6 +9,7 @@ from millstream.testing import Cluster
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream.v1 import queue_service_pb2 as pb
 from tests.security.secured import Client, error_from
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +39,8 @@ def test_topics_that_stay_missing_do_not_count_for_the_limit_of_a_worker(monkeyp
         address = cluster.bootstrap_servers
         with Admin(bootstrap_servers=address) as admin:
             admin.create_topics(["new1"])
-        with QueueConsumer(["new1", "new2", "new3"], group="g", bootstrap_servers=address):
+        with QueueConsumer(["new1", "new2", "new3"], group="g", bootstrap_servers=address) as queue:
+            wait_until(lambda: queue.receive(timeout=0) or "new1.failed" in new_topics(address))
             assert sorted(new_topics(address)) == ["new1", "new1.failed"]
 
 

@@ -321,7 +321,8 @@ def test_a_program_that_forks_and_never_closes_still_reports_its_outcomes(jobs):
     assert (queue.partitions[0].accepted, queue.member_count) == (2, 0)
 
 
-def test_a_retry_delay_beyond_the_retention_makes_a_dead_letter(jobs):
+def test_a_retry_delay_beyond_an_explicit_retention_makes_a_dead_letter(cluster):
+    jobs = Jobs(cluster.bootstrap_servers, **{"retention.ms": "7d"})
     jobs.send("later")
     with jobs.consumer() as queue:
         (job,) = queue.receive(timeout=LIMIT_S)
@@ -332,7 +333,8 @@ def test_a_retry_delay_beyond_the_retention_makes_a_dead_letter(jobs):
 
 def test_a_new_worker_recreates_a_deleted_dead_letter_topic(jobs):
     jobs.send("bad")
-    with jobs.consumer(), Admin(bootstrap_servers=jobs.address) as admin:
+    with jobs.consumer() as queue, Admin(bootstrap_servers=jobs.address) as admin:
+        queue.receive(timeout=LIMIT_S)[0].give_back()
         admin.delete_topics([f"{jobs.name}.failed"])
     with jobs.consumer() as queue:
         queue.receive(timeout=LIMIT_S)[0].reject()
@@ -341,6 +343,8 @@ def test_a_new_worker_recreates_a_deleted_dead_letter_topic(jobs):
 
 def test_only_the_worker_that_creates_its_topic_warns_of_it(caplog):
     with Cluster() as running:
+        servers = {"bootstrap_servers": running.bootstrap_servers}
         for _ in range(2):
-            with QueueConsumer("emials", group="g", bootstrap_servers=running.bootstrap_servers):
+            with QueueConsumer("emials", group="g", **servers) as queue, Admin(**servers) as admin:
+                wait_until(lambda: queue.receive(timeout=0) or admin.list_queues().queues)
                 assert caplog.text.count("no topic was named 'emials'") == 1

@@ -122,6 +122,7 @@ class Queues:
         self.logs = MemoryLogs()
         self.calls = QueueCalls(QueueConfig(), self, self.logs, self.image)
         self.runtime = None
+        self.registration_due = asyncio.Event()
         self._epoch = 0
 
     async def __aenter__(self):
@@ -159,6 +160,7 @@ class Queues:
             self.log,
             self.logs,
             self.image,
+            self.registration_due.set,
             config=ShardConfig(log_retry_ms=1),
             clock=self.clock,
             new_state=partial(QueueShard, QueueConfig()),

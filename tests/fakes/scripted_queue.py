@@ -16,7 +16,6 @@ TOPIC = "jobs"
 ACCEPT, RELEASE = pb.ACKNOWLEDGE_TYPE_ACCEPT, pb.ACKNOWLEDGE_TYPE_RELEASE
 REJECT, RENEW = pb.ACKNOWLEDGE_TYPE_REJECT, pb.ACKNOWLEDGE_TYPE_RENEW
 GIVE_BACK = pb.ACKNOWLEDGE_TYPE_GIVE_BACK
-_NODE = metadata.Node(node_id=1, roles=[metadata.NODE_ROLE_BROKER], host="127.0.0.1", port=1)
 
 
 def record(offset: int, value: bytes | None = b"work") -> broker.SubscribedRecord:
@@ -31,6 +30,9 @@ class ScriptedQueue:
     def __init__(self, lock_duration_ms: int = 600_000) -> None:
         self.lock_duration_ms = lock_duration_ms
         self.attempts_max = 5
+        self.node = metadata.Node(
+            node_id=1, roles=[metadata.NODE_ROLE_BROKER], host="127.0.0.1", port=1
+        )
         self.queue: pb.Queue | None = None
         self.problems: list[str] = []
         self.missing_topics: set[str] = set()
@@ -72,7 +74,7 @@ class ScriptedQueue:
     # The methods of the service
 
     async def FindCoordinator(self, _: Any) -> Any:
-        return metadata.FindCoordinatorResponse(node=_NODE)
+        return metadata.FindCoordinatorResponse(node=self.node)
 
     async def DescribeTopics(self, request: Any) -> Any:
         self._check_topics(request.names)
@@ -136,7 +138,7 @@ class ScriptedQueue:
         return call
 
     def unary_stream(self, *_: Any, **__: Any) -> Any:
-        return lambda request, **_: _Watch(request, self.missing_topics)
+        return lambda request, **_: _Watch(request, self.missing_topics, self.node)
 
     def get_state(self) -> grpc.ChannelConnectivity:
         return grpc.ChannelConnectivity.READY
@@ -148,7 +150,10 @@ class ScriptedQueue:
 class _Watch:
     """A metadata watch that reports the node, and each watched topic once it exists."""
 
-    def __init__(self, request: metadata.WatchClusterRequest, missing: set[str]) -> None:
+    def __init__(
+        self, request: metadata.WatchClusterRequest, missing: set[str], node: metadata.Node
+    ) -> None:
+        self._node = node
         self._unreported = set(request.topics)
         self._missing = missing
         self._version = 0
@@ -162,7 +167,7 @@ class _Watch:
             version=self._version,
             complete=self._version == 1,
             cluster_id="scripted",
-            nodes=[_NODE],
+            nodes=[self._node],
             topics=[metadata.Topic(name=name, topic_id=name.encode()) for name in created],
             missing_topics=self._unreported,
         )

@@ -7,10 +7,12 @@ from kio.schema.errors import ErrorCode
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import PublishRequest
+from millstream.v1.queue_service_pb2 import DescribeQueueRequest
 from tests.fakes.kafka_admin import KafkaAdmin
 from tests.fakes.kafka_share import (
     ACCEPT,
     GROUP_CONFIG,
+    REJECT,
     ShareMember,
     acquired,
     configure,
@@ -58,6 +60,22 @@ def test_a_revoked_permission_applies_to_the_partitions_of_an_open_session(secur
     send(secured, member)
     found = only_partition(member.fetch(topics=()))
     assert (found.error_code, found.records) == (denied, b"")
+
+
+def test_a_rejected_record_stays_until_its_member_may_write_dead_letters(secured, member):
+    def described():
+        return secured.admin.queues.DescribeQueue(DescribeQueueRequest(group_id=member.name)).queue
+
+    configure(member, member.name, auto_offset_reset=None)
+    send(secured, member)
+    found = member.ask("find_coordinator", 3, key=member.name)
+    with ShareMember(f"{found.host}:{found.port}", member.name, member.name) as joined:
+        assert not joined.join().error_code
+        assert acquired(member.take()) == [(0, 0, 1)]
+        assert not member.acknowledge((0, 0, REJECT))
+        assert (described().partitions[0].depth, described().dead_letter_topics) == (1, {})
+        allow(secured, f"WRITE topic:{member.name}.failed", f"CREATE topic:{member.name}.failed")
+        wait_until(lambda: joined.heartbeat() and described().partitions[0].dead_letters == 1)
 
 
 def test_describing_the_settings_of_a_group_needs_only_describe_configs(secured, member):

@@ -6,6 +6,7 @@ from structlog.testing import CapturingLogger
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream.v1 import queue_service_pb2 as pb
 from millstream.v1 import security_service_pb2 as security_pb
+from millstream.v1.monitoring_service_pb2 import DescribeHealthRequest
 from millstream_protocol.errors import Reason
 from millstream_server.queues.serving.permissions import hide_topics
 from millstream_server.runtime.rpc.access import Access
@@ -52,6 +53,27 @@ def test_a_dead_letter_topic_needs_write_and_its_creation_needs_create(secured, 
     configure()
     secured.add_acls(acl(worker.name, "CREATE", f"topic:{failed}", deny=True))
     configure()
+
+
+def test_a_failed_job_stays_until_its_worker_may_write_dead_letters(
+    secured, queue, worker, monkeypatch
+):
+    monkeypatch.setattr("millstream_server.queues.coordinator.feed._PROBLEM_MS", 0)
+    failed = f"{worker.name}.failed"
+
+    def names_the_grant():
+        health = secured.admin.monitoring.DescribeHealth(DescribeHealthRequest())
+        return f"`millstream acl grant USER --write {failed}`" in str(health)
+
+    queue.send(b"job")
+    worker.settle(worker.take(), REJECT)
+    wait_until(names_the_grant)
+    for operation in ("WRITE", "CREATE"):
+        assert not worker.receive()
+        described = queue.describe()
+        assert (described.partitions[0].depth, described.dead_letter_topics) == (1, {})
+        secured.add_acls(acl(worker.name, operation, f"topic:{failed}"))
+    wait_until(lambda: worker.receive() or queue.describe().partitions[0].dead_letters == 1)
 
 
 def test_a_worker_needs_create_for_a_missing_topic(secured):

@@ -65,16 +65,16 @@ def test_retry_sends_nothing_for_a_user_who_may_not_store_its_progress(secured, 
     assert retry_as("operator", "READ") == (True, 2)
 
 
-def test_a_worker_with_only_read_is_told_how_to_get_a_dead_letter_topic(secured, monkeypatch):
+def test_a_worker_with_only_read_is_told_how_to_get_its_dead_letter_topic(secured, monkeypatch):
     secured.create_topic("emails")
     token = secured.token("mailer", ("READ", "topic:emails"), ("READ", "group:senders"))
 
-    def start():
-        with QueueConsumer("emails", group="senders", **client_of(secured, token)):
+    def start(**options):
+        with QueueConsumer("emails", group="senders", **options, **client_of(secured, token)):
             pass
 
-    with pytest.raises(PermissionDeniedError, match=r"default dead-letter .*dead_letters=None"):
-        start()
+    with pytest.raises(PermissionDeniedError, match=r"dead-letter topic.*dead_letters=None"):
+        start(dead_letters="emails.failed")
     monkeypatch.setenv("MILLSTREAM_TOKEN", secured.admin_token)
     alter = ["queue", "alter", "senders", "--dead-letters", "emails=emails.failed"]
     assert main([*alter, "-b", secured.addresses[0]]) == 0

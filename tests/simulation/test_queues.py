@@ -18,12 +18,12 @@ STRUCK = {
     "frozen-queue": {"pause_member", "pause_coordinator"},
     "dead-letters-held-up": {"pause", "kill"},
     "jobs-outlive-retention": {"pause_member", "kill", "lose_queue_writes"},
+    "jobs-outlive-default-retention": {"pause_member", "kill", "lose_queue_writes"},
 }
+QUICK = ["queue-writes-lost", "jobs-outlive-retention", "jobs-outlive-default-retention"]
 
 
-@pytest.mark.parametrize(
-    "name", cases(STRUCK, default=["queue-writes-lost", "jobs-outlive-retention"])
-)
+@pytest.mark.parametrize("name", cases(STRUCK, default=QUICK))
 def test_a_queue_keeps_its_locks_acceptances_and_jobs(name: str) -> None:
     plan = draw_scene(name, 1, QUEUE_SCENES)
     report = play(plan)
@@ -31,6 +31,8 @@ def test_a_queue_keeps_its_locks_acceptances_and_jobs(name: str) -> None:
     assert STRUCK[name] <= report.faults.keys()
     for what in ("accepted", "released", "renewed", "dead_letters"):
         assert report.counts[f"queue_{what}"] > 0
+    if name == "jobs-outlive-default-retention":
+        assert report.counts["queue_default_protections"] == len(plan.topics)
 
 
 @pytest.mark.full

@@ -20,6 +20,7 @@ from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.decisions import archive, elections, in_sync, reassignments, topics
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
+from millstream_metadata.decisions.queue_registrations import register_queues
 from millstream_metadata.decisions.replica_logs import NO_LOGS, ReplicaLogs
 from millstream_metadata.decisions.topic_batches import decide_batch
 from millstream_metadata.default_retention import setting_records
@@ -198,6 +199,7 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "ensure_offsets_topic": topics.ensure_offsets_topic,
     "ensure_transactions_topic": topics.ensure_transactions_topic,
     "ensure_share_groups_topic": topics.ensure_share_groups_topic,
+    "register_queues": register_queues,
     "auto_create_topic": topics.auto_create_topic,
     "unregister_node": _unregister_node,
     "alter_partition_reassignments": reassignments.alter_partition_reassignments,

@@ -40,7 +40,11 @@ from millstream_metadata.topics import (
     tiering,
     topic_config,
 )
-from millstream_metadata.topics.stored_configs import ORIGINAL_TIMESTAMP_TYPE, as_set
+from millstream_metadata.topics.stored_configs import (
+    ORIGINAL_TIMESTAMP_TYPE,
+    REGISTERED_QUEUES,
+    as_set,
+)
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -337,6 +341,8 @@ def create_restored_topic(
     command.internal = body.internal
     if ORIGINAL_TIMESTAMP_TYPE in body.configs:
         command.configs[ORIGINAL_TIMESTAMP_TYPE] = body.configs[ORIGINAL_TIMESTAMP_TYPE]
+    if image.backups.is_importing and REGISTERED_QUEUES in body.configs:  # The queues follow.
+        command.configs[REGISTERED_QUEUES] = body.configs[REGISTERED_QUEUES]
     creation, *moves = _creation(image, command)
     attachment = command_pb.MetadataCommand(attach_sources=body.attachment)
     return Decision(pb.ExecuteResponse(), (creation, attachment, *moves))

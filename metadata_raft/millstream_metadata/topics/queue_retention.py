@@ -18,17 +18,18 @@ QUEUE_RETENTION_KEYS = (
     ConfigKey(
         DEAD_LETTER_QUEUES,
         "",
-        "The queues whose dead letters in this topic retention keeps until they are retried or "
-        "discarded. A queue that reads this topic must also have finished them. A dead-letter "
-        f"topic that is created for a topic with {QUEUES} has it.",
+        "The queues whose dead letters in this topic are kept until they are retried or discarded, "
+        "despite an explicit retention or a full disk. A queue that reads this topic must also "
+        f"have finished them. A new dead-letter topic has it if its source has {QUEUES}.",
         several=True,
     ),
     ConfigKey(
         QUEUES,
         "",
-        "The queues whose unfinished jobs retention keeps, however old they are. Age and size then "
-        "delete only the segments below the oldest such job, and the disk limit deletes none. The "
-        "queues are created and monitored without a worker, also again after their deletion.",
+        "The queues whose unfinished jobs are kept despite an explicit retention or a full disk. "
+        "Age and size then delete only the segments below the oldest such job, and the disk limit "
+        "deletes none. The queues are created and monitored without a worker, also again after "
+        "their deletion.",
         several=True,
     ),
 )

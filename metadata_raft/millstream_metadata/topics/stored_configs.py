@@ -17,6 +17,10 @@ ORIGINAL_TIMESTAMP_TYPE = _INTERNAL + "original.message.timestamp.type"
 TIERED = _INTERNAL + "tiered"
 # The hash of the topic's keys, unless it is CRC-32; see ``key_hash.py``.
 KEY_HASH = _INTERNAL + "key.partitioner"
+# The queues with jobs or dead letters in the topic, as a JSON list; see ``default_protection.py``.
+REGISTERED_QUEUES = _INTERNAL + "queues"
+# Only among the cluster's defaults: an operator has set log.retention.ms.
+IS_RETENTION_CHOSEN = _INTERNAL + "chosen.retention.ms"
 
 _RELEASED_LIMITS = {
     "max.message.bytes": (1024, 8 * 1024 * 1024),

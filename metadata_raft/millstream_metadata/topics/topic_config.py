@@ -17,6 +17,10 @@ from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
 from millstream_metadata.topics import tiering
 from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
+from millstream_metadata.topics.default_protection import (
+    DEFAULT_RETENTION_MS,
+    queues_before_default,
+)
 from millstream_metadata.topics.inert_configs import INERT_KEYS
 from millstream_metadata.topics.key_hash import KEY_PARTITIONER_KEY, hash_of, with_hash
 from millstream_metadata.topics.queue_retention import QUEUE_RETENTION_KEYS, protecting_queues
@@ -24,6 +28,7 @@ from millstream_metadata.topics.required_schemas import REQUIRED_SCHEMA_KEYS, re
 from millstream_metadata.topics.search_mode import SEARCH_MODE_KEY
 from millstream_metadata.topics.stored_configs import (
     ORIGINAL_TIMESTAMP_TYPE,
+    REGISTERED_QUEUES,
     TIERED,
     as_set,
 )
@@ -178,10 +183,11 @@ _KEYS = (
     ),
     _number(
         "retention.ms",
-        7 * _DAY_MS,
+        DEFAULT_RETENTION_MS,
         -1,
         INT64_MAX,
-        "How long a segment is kept after its last append; -1: no limit.",
+        "How long a segment is kept after its last append; -1: no limit. Unless the topic or the "
+        "brokers set this time, queues keep their unfinished jobs and waiting dead letters longer.",
     ),
     ConfigKey(
         SEAL_ENABLE,
@@ -286,9 +292,7 @@ def altered(
     is_retyped = effective(after, defaults)[_TIMESTAMP_TYPE] != before_type
     if is_retyped or ORIGINAL_TIMESTAMP_TYPE in stored:
         after[ORIGINAL_TIMESTAMP_TYPE] = stored.get(ORIGINAL_TIMESTAMP_TYPE, before_type)
-    if TIERED in stored:
-        after[TIERED] = stored[TIERED]
-    return after
+    return after | {name: stored[name] for name in (REGISTERED_QUEUES, TIERED) if name in stored}
 
 
 def check_tiering(
@@ -369,6 +373,8 @@ class TopicSettings(Struct, frozen=True):
     retention_ms: int
     # Retention deletes only the records that all of these queues have finished.
     protecting_queues: frozenset[str]
+    # The same for the default retention time alone, and only while the disk has space.
+    default_protecting_queues: frozenset[str]
     # The parts of a record that must name a schema: its key, its value, or both.
     required_schemas: tuple[str, ...]
     sealing: bool
@@ -388,6 +394,14 @@ class TopicSettings(Struct, frozen=True):
             self.retention_ms if self.cleanup_delete and self.retention_ms >= 0 else None,
             self.retention_bytes if self.cleanup_delete and self.retention_bytes >= 0 else None,
         )
+
+    def is_protected_by(self, group_id: str) -> bool:
+        """Return True if this queue keeps its unfinished records beyond the retention time."""
+        return group_id in self.protecting_queues or group_id in self.default_protecting_queues
+
+    def age_limit_ms(self, group_id: str) -> int | None:
+        """Return the age at which retention deletes a record that this queue has not finished."""
+        return None if self.is_protected_by(group_id) else self.retention_limits[0]
 
     @property
     def local_retention_limits(self) -> tuple[int | None, int | None]:
@@ -494,6 +508,7 @@ def _settings(own: _Items, defaults: _Items, is_log_topic: bool) -> TopicSetting
         retention_bytes=int(values["retention.bytes"]),
         retention_ms=int(values["retention.ms"]),
         protecting_queues=protecting_queues(configs),
+        default_protecting_queues=queues_before_default(configs, dict(defaults)),
         required_schemas=required_parts(configs),
         sealing=values[SEAL_ENABLE] == "true",
         segment_bytes=int(values["segment.bytes"]),

@@ -60,6 +60,8 @@ class ClusterConfig(Struct, frozen=True):
     topic_configs: dict[str, str] = field(default_factory=dict)
     # The retention settings of this node's roles, by name. The cluster may apply higher values.
     retention: dict[str, int] = field(default_factory=dict)
+    # The node's log.retention.ms, if an operator has set it.
+    chosen_retention_ms: int | None = None
     # Whether a missing topic is created on first use (auto.create.topics.enable).
     auto_create_topics: bool = False
     # The topics that hold logs, and whether a write creates them regardless of the above.

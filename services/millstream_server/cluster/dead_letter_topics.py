@@ -1,5 +1,6 @@
 """The rules for the dead-letter topics of queues and groups. This module does no I/O."""
 
+import shlex
 from collections.abc import Mapping, Sequence
 
 from millstream.record.dead_letters import (
@@ -8,6 +9,7 @@ from millstream.record.dead_letters import (
     default_dead_letter_topic,
 )
 from millstream.v1 import metadata_service_pb2 as metadata_pb
+from millstream_metadata.default_retention import NO_LIMIT, highest
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES, group_ids
@@ -16,7 +18,6 @@ from millstream_protocol.errors import Reason, ServiceError
 
 # More than the headers that a dead letter gains: an error, a group id, a topic and three numbers.
 _ADDED_HEADERS_BYTES = 4096
-_NO_LIMIT = -1
 
 
 def check_dead_letter_topic(
@@ -45,6 +46,21 @@ def check_dead_letter_topic(
         )
 
 
+def missing_dead_letter_topic(image: Image, group_id: str, source: str) -> ServiceError:
+    """Return why no worker has given a queue the default dead-letter topic of ``source``."""
+    name = default_dead_letter_topic(source)
+    choice = f"`millstream queue alter {shlex.quote(group_id)} --dead-letters {source}=NAME`"
+    try:
+        check_dead_letter_topic(image, source, name, {})
+    except ServiceError as error:
+        return ServiceError(error.reason, f"{error.message}; {choice} sets another topic")
+    return ServiceError(
+        Reason.PERMISSION_DENIED,
+        f"the failed jobs stay until a worker has WRITE on the topic {name}, and CREATE if it does "
+        f"not exist: run `millstream acl grant USER --write {name}`, or {choice}",
+    )
+
+
 def settings_for_erasure(image: Image, source: str, name: str) -> dict[str, str]:
     """Return the settings that ``name`` lacks for an erasure from ``source`` to find a group's dead
     letters in it."""
@@ -59,11 +75,12 @@ def creation_of(
     name: str, group_id: str, sources: Sequence[TopicState], defaults: Mapping[str, str]
 ) -> metadata_pb.CreateTopicRequest:
     """Return the request that creates a dead-letter topic with one partition. It accepts every
-    record of its sources, and keeps records at least as long as they and other topics do."""
+    record of its sources, and keeps records at least as long as they and other topics do. It sets a
+    retention time only if the default is shorter, because that ends the default protection."""
     settings = [topic_config.settings(source.configs, defaults) for source in sources]
     record_bytes = max(one.max_message_bytes for one in settings) + _ADDED_HEADERS_BYTES
-    ages_ms = [one.retention_limits[0] for one in (*settings, topic_config.settings({}, defaults))]
-    retention_ms = _NO_LIMIT if None in ages_ms else max(age_ms or 0 for age_ms in ages_ms)
+    default_ms = topic_config.settings({}, defaults).retention_ms
+    ages_ms = [one.retention_ms if one.cleanup_delete else NO_LIMIT for one in settings]
     request = metadata_pb.CreateTopicRequest(
         name=name,
         partition_count=1,
@@ -71,10 +88,11 @@ def creation_of(
         configs={
             "cleanup.policy": "delete",
             "max.message.bytes": str(min(record_bytes, topic_config.RECORD_BYTES_MAX)),
-            "retention.bytes": str(_NO_LIMIT),
-            "retention.ms": str(retention_ms),
+            "retention.bytes": str(NO_LIMIT),
         },
     )
+    if (retention_ms := highest([*ages_ms, default_ms])) != default_ms:
+        request.configs["retention.ms"] = str(retention_ms)
     # Unless they choose another, all queues of a topic share its default dead-letter topic.
     protected = {
         queue

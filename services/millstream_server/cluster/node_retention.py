@@ -13,6 +13,7 @@ from millstream_metadata.default_retention import (
     report_record,
 )
 from millstream_metadata.delta import Delta
+from millstream_metadata.topics.default_protection import DEFAULT_RETENTION_MS, chosen_defaults
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_server.cluster.health_rules import CONFIRM_TO_DELETE, format_limit, restore_advice
 
@@ -22,9 +23,13 @@ _log = structlog.get_logger()
 class NodeRetention:
     """The default retention that applies on this node, and the node's report to the controller."""
 
-    def __init__(self, node_id: int, settings: Mapping[str, int]) -> None:
-        """``settings`` are those of the node's roles."""
+    def __init__(
+        self, node_id: int, settings: Mapping[str, int], chosen_ms: int | None = None
+    ) -> None:
+        """``settings`` are those of the node's roles. ``chosen_ms`` is its log.retention.ms, if an
+        operator has set that."""
         self._node_id = node_id
+        self._chosen_ms = () if chosen_ms is None else (chosen_ms,)
         self._stored = DefaultRetention()
         self._has_image = False
         self._warned: dict[str, int] = {}
@@ -34,7 +39,17 @@ class NodeRetention:
         #: The values that apply, by node setting.
         self.applied: Mapping[str, int] = settings
         #: The same values as defaults of topics. They override the node's configuration.
-        self.topic_configs = as_topic_configs(settings)
+        self.topic_configs = self._topic_configs(settings)
+
+    def confirmed_topic_configs(self) -> dict[str, str]:
+        """Return what ``topic_configs`` becomes once the pending values are confirmed."""
+        return self._topic_configs({**self.applied, **self._stored.pending()})
+
+    def _topic_configs(self, values: Mapping[str, int]) -> dict[str, str]:
+        # A report does not say whether a value was set, but any other than the default was.
+        reported_ms = set(self._stored.configured(LOG_RETENTION_MS).values())
+        chosen_ms = {*self._chosen_ms, *(reported_ms - {DEFAULT_RETENTION_MS})}
+        return as_topic_configs(values) | chosen_defaults(values.get(LOG_RETENTION_MS), chosen_ms)
 
     @property
     def needs_inspection(self) -> bool:
@@ -68,7 +83,7 @@ class NodeRetention:
 
     def _update(self) -> None:
         self.applied = self._stored.with_report(self._node_id, self.report).applied()
-        self.topic_configs = as_topic_configs(self.applied)
+        self.topic_configs = self._topic_configs(self.applied)
         # Until the report is stored, the cluster may still accept its values.
         if self._is_reported() or self.report.has_overdue_records:
             for name, configured in self.report.settings.items():

@@ -141,6 +141,7 @@ class CoordinatorApp:
         if self._config.lag_interval_ms:
             self._tasks.start("coordinator-samples-lag", self._sample_lag)
             self._tasks.start("coordinator-samples-queues", self._sample_queues)
+            self._tasks.start("coordinator-registers-queues", self.queues.keep_registered)
 
     async def wait_until_it_serves(self, timeout_ms: int) -> None:
         """Return once all shards of this node are loaded, or after ``timeout_ms``."""

@@ -594,8 +594,12 @@ class Settings:
         )
 
     def expect_protected_topics(self) -> None:
-        """Report the finished jobs, and delete them, several times within any fault."""
-        self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
+        """Report the finished jobs, and delete them, several times within any fault. The default
+        retention becomes brief, but does not count as an operator's choice."""
+        defaults = {**self.broker.topic_defaults, "retention.ms": "100"}
+        self.broker = replace(
+            self.broker, retention_interval_ms=_RETENTION_MS, topic_defaults=defaults
+        )
         self.coordinator = replace(self.coordinator, lag_interval_ms=_RETENTION_MS // 2)
 
     def restore(self, brokers: int) -> None:

@@ -77,6 +77,8 @@ class TopicPlan:
     partitions: int
     replication_factor: int
     configs: tuple[tuple[str, str], ...]
+    # True if the topic returns to a brief default retention during the schedule.
+    expires_by_default: bool = False
 
     @property
     def min_in_sync(self) -> int:
@@ -96,7 +98,8 @@ class TopicPlan:
     @property
     def retained(self) -> bool:
         """True if retention deletes its oldest segments during the schedule."""
-        return not {"retention.bytes", "retention.queues"}.isdisjoint(dict(self.configs))
+        names = {"retention.bytes", "retention.queues"}
+        return self.expires_by_default or not names.isdisjoint(dict(self.configs))
 
     def with_configs(self, configs: dict[str, str]) -> "TopicPlan":
         """The same topic with these settings added or replaced."""
@@ -214,6 +217,8 @@ class QueuePlan:
     drift_ppm: tuple[int, ...] = ()
     # True if retention deletes every job as soon as the queue has finished it.
     is_protected: bool = False
+    # True if that is the default retention, so that no setting of the topics names the queue.
+    is_protected_by_default: bool = False
 
 
 @dataclass(frozen=True, slots=True)

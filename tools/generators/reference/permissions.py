@@ -103,6 +103,7 @@ resource. For example, `Produce` needs WRITE on a transactional id only in a tra
 - A [parser](../logs/parsers.md#permissions) or a [policy](../logs/policies.md#permissions) needs ALTER on all topics that its patterns could select.
 - Alert rules, saved searches and dashboards also have [owners](#alert-rules-saved-searches-and-dashboards). A rule on consumers needs only DESCRIBE on its topics and groups.
 - `ConfigureQueue` needs READ on each topic whose dead-letter topic it changes, WRITE on the dead-letter topic, and CREATE if that is missing.
+  `Receive` and ShareGroupHeartbeat set the default, `TOPIC.failed`, only for a worker with the same permissions.
 - In `SchemaService`, the topic is [that of the subject](../design/schemas.md#permissions), and WRITE allows the calls that need READ. Only the
   global settings and a registration that chooses its id need ALTER on the cluster.
 - WRITE on any topic includes IDEMPOTENT_WRITE on the cluster.

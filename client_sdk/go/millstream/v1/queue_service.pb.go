@@ -97,8 +97,8 @@ type ConfigureQueueRequest struct {
 	Settings map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Settings that return to their defaults.
 	Unset []string `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`
-	// The dead-letter topic for each topic of the queue, which is created if necessary. An empty name removes it. Without a
-	// dead-letter topic, a record is discarded after its last delivery.
+	// The dead-letter topic for each topic of the queue, which is created if necessary. With an empty name, a record is discarded
+	// after its last delivery. The default is `TOPIC.failed`, which is set by the first worker that may write to it.
 	DeadLetterTopics map[string]string `protobuf:"bytes,4,rep,name=dead_letter_topics,json=deadLetterTopics,proto3" json:"dead_letter_topics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Only check the request.
 	ValidateOnly bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
@@ -447,7 +447,7 @@ type ReceiveRequest struct {
 	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// Names of the topics to receive from.
 	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's defaults.
+	// Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's isolation level.
 	Partitions []*QueuePartitionId `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// The most records to lock. Zero: one.
 	MaxRecords uint32 `protobuf:"varint,6,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`

@@ -58,10 +58,13 @@ class QueueArguments:
     # By topic.
     priorities: dict[str, int] = field(default_factory=dict)
 
-    def changes(self, queue: pb.Queue, topics: Sequence[str]) -> pb.ConfigureQueueRequest | None:
+    def changes(
+        self, queue: pb.Queue, topics: Sequence[str], *, names_default: bool
+    ) -> pb.ConfigureQueueRequest | None:
         """Return the request that applies the arguments to a queue, or None if it has them already.
 
         Defaults never replace an earlier choice, which includes that of no dead-letter topic.
+        The default dead-letter topic is left to the server, unless ``names_default`` is true.
         """
         request = pb.ConfigureQueueRequest(group_id=self.group)
         own = {setting.name: setting.value for setting in queue.settings if not setting.is_default}
@@ -71,10 +74,9 @@ class QueueArguments:
         for topic in topics:
             chosen = queue.dead_letter_topics.get(topic)
             if isinstance(self.dead_letters, Default):
-                wanted = default_dead_letter_topic(topic) if chosen is None else chosen
-            else:
-                wanted = self.dead_letters or ""
-            if wanted != chosen:
+                if chosen is None and names_default:
+                    request.dead_letter_topics[topic] = default_dead_letter_topic(topic)
+            elif chosen != (wanted := self.dead_letters or ""):
                 request.dead_letter_topics[topic] = wanted
         return request if request.settings or request.dead_letter_topics else None
 

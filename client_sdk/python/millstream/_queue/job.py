@@ -147,8 +147,8 @@ class Job(Generic[V]):
 
     def release(self, delay: Duration | None = None, error: str | BaseException = "") -> None:
         """Fail this attempt. The job is retried after ``delay``, or becomes a dead letter if this
-        was its last attempt. The default delay grows with each attempt. A delay beyond the topic's
-        retention also makes the job a dead letter."""
+        was its last attempt. The default delay grows with each attempt. A delay beyond an
+        explicit retention also makes the job a dead letter."""
         delay_ms = None if delay is None else duration_ms("delay", delay)
         self._finish(Outcome(pb.ACKNOWLEDGE_TYPE_RELEASE, delay_ms, error_text(error)))
 

@@ -45,6 +45,8 @@ _LEAVE_MS = 3_000
 _SILENT_MS = 1_000
 # How often a consumer asks for a topic that the metadata does not show, in case that is outdated.
 _MISSING_MS = 5_000
+# The supported release whose coordinators give a queue no dead-letter topic by themselves.
+_DISCARDING_RELEASE = "0.7."
 
 
 class Workers(Protocol):
@@ -151,9 +153,7 @@ class QueueSession:
         # Later calls are for topics that the consumer has waited for, or for a new queue.
         unknown = [] if self._acknowledging else await missing_topics(self._client, topics)
         await self._recreate_dead_letter_topics(queue, timeout_ms)
-        while (changes := self._arguments.changes(queue, topics)) is not None:
-            # Too many topics must create none. The trial leaves out those that would stay missing.
-            changes.validate_only = topic_count_problem(len(topics)) is not None
+        while (changes := self._changes(queue, topics)) is not None:
             try:
                 changed = await call(group, methods.CONFIGURE_QUEUE, changes, timeout_ms=timeout_ms)
             except PermissionDeniedError as error:
@@ -173,6 +173,16 @@ class QueueSession:
         for topic in unknown:
             if topic in topics:
                 self._warnings.new_topic(topic, self.now_ms())
+
+    def _changes(self, queue: pb.Queue, topics: list[str]) -> pb.ConfigureQueueRequest | None:
+        nodes = self._client.cluster.nodes.values()
+        is_old = any(node.version.startswith(_DISCARDING_RELEASE) for node in nodes)
+        # Too many topics must create none. A trial names them all, to find those that stay missing.
+        is_trial = topic_count_problem(len(topics)) is not None
+        changes = self._arguments.changes(queue, topics, names_default=is_old or is_trial)
+        if changes is not None:
+            changes.validate_only = is_trial
+        return changes
 
     async def _recreate_dead_letter_topics(self, queue: pb.Queue, timeout_ms: int) -> None:
         """Set the deleted dead-letter topics again. Jobs can be processed even if this fails."""

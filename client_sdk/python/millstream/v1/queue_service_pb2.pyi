@@ -123,8 +123,8 @@ class ConfigureQueueRequest(_message.Message):
 
     @_builtins.property
     def dead_letter_topics(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The dead-letter topic for each topic of the queue, which is created if necessary. An empty name removes it. Without a
-        dead-letter topic, a record is discarded after its last delivery.
+        """The dead-letter topic for each topic of the queue, which is created if necessary. With an empty name, a record is discarded
+        after its last delivery. The default is `TOPIC.failed`, which is set by the first worker that may write to it.
         """
 
     @_builtins.property
@@ -332,7 +332,7 @@ class ReceiveRequest(_message.Message):
 
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___QueuePartitionId]:
-        """Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's defaults."""
+        """Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's isolation level."""
 
     @_builtins.property
     def topic_priorities(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:

@@ -497,6 +497,7 @@ class ExecuteRequest(_message.Message):
     CREATE_RESTORED_TOPIC_FIELD_NUMBER: _builtins.int
     IMPORT_BACKUP_FIELD_NUMBER: _builtins.int
     ENSURE_SHARE_GROUPS_TOPIC_FIELD_NUMBER: _builtins.int
+    REGISTER_QUEUES_FIELD_NUMBER: _builtins.int
     REPORT_HANDOVERS_FIELD_NUMBER: _builtins.int
     REPORT_TRIMS_FIELD_NUMBER: _builtins.int
     TOPIC_BATCH_FIELD_NUMBER: _builtins.int
@@ -630,6 +631,10 @@ class ExecuteRequest(_message.Message):
         """Creates `__share_group_state` unless it exists."""
 
     @_builtins.property
+    def register_queues(self) -> Global___RegisterQueues:
+        """See `RegisterQueues`."""
+
+    @_builtins.property
     def report_handovers(self) -> Global___ReportHandovers:
         """See `ReportHandovers`. The response is `altered_partitions`."""
 
@@ -680,16 +685,17 @@ class ExecuteRequest(_message.Message):
         create_restored_topic: Global___CreateRestoredTopic | None = ...,
         import_backup: Global___ImportBackup | None = ...,
         ensure_share_groups_topic: Global___EnsureShareGroupsTopic | None = ...,
+        register_queues: Global___RegisterQueues | None = ...,
         report_handovers: Global___ReportHandovers | None = ...,
         report_trims: Global___ReportTrims | None = ...,
         topic_batch: Global___TopicBatch | None = ...,
         change_schemas: _schema_record_pb2.ChangeSchemas | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "change_schemas", b"change_schemas", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "change_schemas", b"change_schemas", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "register_queues", b"register_queues", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "change_schemas", b"change_schemas", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_clock", b"accept_clock", "allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "change_backups", b"change_backups", "change_schemas", b"change_schemas", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_restored_topic", b"create_restored_topic", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_erasures_topic", b"ensure_erasures_topic", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_share_groups_topic", b"ensure_share_groups_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "import_backup", b"import_backup", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "register_queues", b"register_queues", "report_damaged_logs", b"report_damaged_logs", "report_handovers", b"report_handovers", "report_recovered_logs", b"report_recovered_logs", "report_trims", b"report_trims", "topic_batch", b"topic_batch", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic", "report_handovers", "report_trims", "topic_batch", "change_schemas"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "accept_clock", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "ensure_erasures_topic", "create_restored_topic", "import_backup", "ensure_share_groups_topic", "register_queues", "report_handovers", "report_trims", "topic_batch", "change_schemas"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -899,6 +905,46 @@ class EnsureShareGroupsTopic(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___EnsureShareGroupsTopic: _TypeAlias = EnsureShareGroupsTopic  # noqa: Y015
+
+@_typing.final
+class RegisterQueues(_message.Message):
+    """Changes the queues whose unfinished records in a topic the default retention keeps. Needs metadata version 18."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    ADDED_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    DEAD_LETTER_SOURCES_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic, 16 bytes."""
+    @_builtins.property
+    def added(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ids of the queues that now have jobs or dead letters in the topic."""
+
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ids of the queues that no longer have any."""
+
+    @_builtins.property
+    def dead_letter_sources(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names of the topics whose dead letters the added queues write to this topic."""
+
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        added: _abc.Iterable[_builtins.str] | None = ...,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
+        dead_letter_sources: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "dead_letter_sources", b"dead_letter_sources", "removed", b"removed", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegisterQueues: _TypeAlias = RegisterQueues  # noqa: Y015
 
 @_typing.final
 class AutoCreateTopic(_message.Message):

@@ -424,6 +424,7 @@ class WriteDeadLettersResponse(_message.Message):
     WRITTEN_OFFSETS_FIELD_NUMBER: _builtins.int
     MISSING_OFFSETS_FIELD_NUMBER: _builtins.int
     DUE_MS_FIELD_NUMBER: _builtins.int
+    WITHHELD_OFFSETS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset of the records' partition."""
     @_builtins.property
@@ -438,6 +439,10 @@ class WriteDeadLettersResponse(_message.Message):
     def due_ms(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """The due times of the records that their producers have delayed, by offset, as in `ScanQueueResponse.due_ms`."""
 
+    @_builtins.property
+    def withheld_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The written offsets whose copies lack their binary content, so that a retry needs the originals."""
+
     def __init__(
         self,
         *,
@@ -445,10 +450,11 @@ class WriteDeadLettersResponse(_message.Message):
         written_offsets: _abc.Iterable[_builtins.int] | None = ...,
         missing_offsets: _abc.Iterable[_builtins.int] | None = ...,
         due_ms: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        withheld_offsets: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["due_ms", b"due_ms", "missing_offsets", b"missing_offsets", "start_offset", b"start_offset", "written_offsets", b"written_offsets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["due_ms", b"due_ms", "missing_offsets", b"missing_offsets", "start_offset", b"start_offset", "withheld_offsets", b"withheld_offsets", "written_offsets", b"written_offsets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

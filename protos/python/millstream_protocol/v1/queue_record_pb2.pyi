@@ -361,6 +361,7 @@ class SharePositionValue(_message.Message):
     DISCARDED_FIELD_NUMBER: _builtins.int
     EXPIRED_FIELD_NUMBER: _builtins.int
     EXPIRED_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    WITHHELD_OFFSET_FIELD_NUMBER: _builtins.int
     next_offset: _builtins.int
     """Offset of the first record that has not been examined."""
     last_epoch: _builtins.int
@@ -375,6 +376,8 @@ class SharePositionValue(_message.Message):
     """Number of unfinished offsets that were deleted from the log."""
     expired_timestamp_ms: _builtins.int
     """When `expired` last grew, in milliseconds since 1970 UTC."""
+    withheld_offset: _builtins.int
+    """The oldest record whose dead letter lacks its content, and may still be waiting. Unset: there is none."""
     def __init__(
         self,
         *,
@@ -385,14 +388,20 @@ class SharePositionValue(_message.Message):
         discarded: _builtins.int = ...,
         expired: _builtins.int = ...,
         expired_timestamp_ms: _builtins.int = ...,
+        withheld_offset: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "_withheld_offset", b"_withheld_offset", "last_epoch", b"last_epoch", "withheld_offset", b"withheld_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "accepted", b"accepted", "dead_letters", b"dead_letters", "discarded", b"discarded", "expired", b"expired", "expired_timestamp_ms", b"expired_timestamp_ms", "last_epoch", b"last_epoch", "next_offset", b"next_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "_withheld_offset", b"_withheld_offset", "accepted", b"accepted", "dead_letters", b"dead_letters", "discarded", b"discarded", "expired", b"expired", "expired_timestamp_ms", b"expired_timestamp_ms", "last_epoch", b"last_epoch", "next_offset", b"next_offset", "withheld_offset", b"withheld_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
     _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
+    _WhichOneofReturnType__withheld_offset: _TypeAlias = _typing.Literal["withheld_offset"]  # noqa: Y015
+    _WhichOneofArgType__withheld_offset: _TypeAlias = _typing.Literal["_withheld_offset", b"_withheld_offset"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__last_epoch) -> _WhichOneofReturnType__last_epoch | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__withheld_offset) -> _WhichOneofReturnType__withheld_offset | None: ...
 
 Global___SharePositionValue: _TypeAlias = SharePositionValue  # noqa: Y015
 

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from millstream.shared.units.formats import format_timestamp
 from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
+from millstream_metadata.topics.default_protection import queues_before_default
 from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES, protecting_queues
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
@@ -88,6 +89,8 @@ def plan_creation(
     changes |= retention_changes(topic, defaults, age)
     if any(item.start_offset < item.log_start_offset for item in backup.partitions):
         changes = _UNLIMITED  # Retention may be what deleted these records.
+    if queues_before_default(topic.configs, {}):
+        changes = _UNLIMITED  # No queue is registered with the new topic, whose jobs may be old.
     if protecting_queues(topic.configs) and new_name != topic.name:
         # No queue reads the copy, whose unfinished jobs may be far older than its retention.
         changes = _UNLIMITED | {

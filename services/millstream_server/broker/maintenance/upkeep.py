@@ -142,6 +142,7 @@ class Upkeep:
             log.retain,
             now,
             replica.retention_end(),
+            expiry_end=replica.expiry_end(),
             by_size=by_size,
             lasting_bytes=lasting_bytes(context, replica),
         )

@@ -13,6 +13,7 @@ from millstream.shared.wording import format_size
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.default_protection import is_retention_chosen
 from millstream_metadata.topics.queue_retention import (
     DEAD_LETTER_QUEUES,
     QUEUES,
@@ -102,7 +103,7 @@ def _oldest_jobs(
     for queue in listing.queues:
         for name, partitions in groupby(queue.partitions, attrgetter("topic")):
             topic = topics.get(name)
-            if topic is None or queue.group_id not in topic.settings.protecting_queues:
+            if topic is None or not topic.settings.is_protected_by(queue.group_id):
                 continue
             limit_ms, _ = topic.settings.retention_limits
             for partition, log in with_logs(partitions, topic.usage):
@@ -137,15 +138,18 @@ def missing_queue_findings(
 def unprotected_findings(
     image: Image, listing: pb.ListQueuesResponse, defaults: Mapping[str, str], may_name: MayName
 ) -> list[Finding]:
-    """Name the topics that should have one of the settings, but lack it."""
+    """Name the topics that need one of the settings, because a chosen retention applies."""
     texts = []
     wanted = {*_celery_topics(image), *_dead_letter_topics(image, listing)}
     for name, group_id, setting in sorted(wanted):
         if (topic := image.topic(name)) is None:
             continue
         named = group_ids(topic.configs, setting)
-        limits = topic_config.settings(topic.configs, defaults).retention_limits
-        if group_id in named or limits == (None, None):
+        settings = topic_config.settings(topic.configs, defaults)
+        limit_ms, limit_bytes = settings.retention_limits
+        # A queue that starts to use such a topic is registered with it.
+        yields_to_queues = not is_retention_chosen(topic.configs, defaults)
+        if group_id in named or ((limit_ms is None or yields_to_queues) and limit_bytes is None):
             continue
         names = QueueNames.of(group_id, name, may_name)
         records = "unfinished tasks" if setting == QUEUES else "waiting dead letters"
@@ -164,8 +168,12 @@ def _celery_topics(image: Image) -> Iterator[_Protection]:
 
 
 def _dead_letter_topics(image: Image, listing: pb.ListQueuesResponse) -> Iterator[_Protection]:
-    """Yield the dead-letter topics of protected jobs, which may be older than that protection."""
+    """Yield the topics with waiting dead letters, and the dead-letter topics of protected jobs,
+    which may be older than that protection."""
     for queue in listing.queues:
+        for backlog in queue.dead_letter_backlogs:
+            if backlog.waiting:
+                yield _Protection(backlog.topic, queue.group_id, DEAD_LETTER_QUEUES)
         for source, name in queue.dead_letter_topics.items():
             topic = image.topic(source)
             if topic is not None and queue.group_id in group_ids(topic.configs, QUEUES):

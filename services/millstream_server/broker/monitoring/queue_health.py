@@ -11,6 +11,8 @@ from millstream.shared.units.formats import format_duration
 from millstream.shared.wording import counted, format_size
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 from millstream.v1 import queue_service_pb2 as pb
+from millstream_metadata.image import TopicState
+from millstream_metadata.topics.default_protection import FULL_DISK_SHARE, is_disk_full
 from millstream_metadata.topics.queue_retention import QUEUES
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
@@ -40,6 +42,8 @@ class TopicFacts(NamedTuple):
     limiting_broker_ids: Collection[int] = ()
     #: The queues in the topic's retention.queues.
     group_ids: Sequence[str] = ()
+    #: The brokers of the topic whose disks will soon be too full for the default protection.
+    filling_broker_ids: Collection[int] = ()
 
 
 def brokers_near_limit(usage: Mapping[int, GetBrokerUsageResponse]) -> set[int]:
@@ -48,6 +52,17 @@ def brokers_near_limit(usage: Mapping[int, GetBrokerUsageResponse]) -> set[int]:
         node_id
         for node_id, response in usage.items()
         if 0 < response.disk.limit_bytes * WARNING_SHARE <= response.usage.log_bytes
+    }
+
+
+def filling_brokers(usage: Mapping[int, GetBrokerUsageResponse], topic: TopicState) -> set[int]:
+    """Return the brokers of a topic on which its default protection has ended, or soon will."""
+    hosts = {node_id for partition in topic.partitions for node_id in partition.replicas}
+    disks = {node_id: usage[node_id].usage for node_id in hosts & usage.keys()}
+    return {
+        node_id
+        for node_id, disk in disks.items()
+        if is_disk_full(disk.disk_total_bytes, disk.disk_free_bytes, WARNING_SHARE)
     }
 
 
@@ -84,9 +99,7 @@ def queue_findings(
         for topic, grouped in groupby(queue.partitions, attrgetter("topic")):
             if topic in topics:
                 names = QueueNames.of(queue.group_id, topic, may_name)
-                is_protected = queue.group_id in topics[topic].settings.protecting_queues
-                checks = _check(list(grouped), topics[topic], names, is_protected=is_protected)
-                for code, text in checks:
+                for code, text in _check(list(grouped), topics[topic], queue.group_id, names):
                     texts.setdefault(code, []).append(f"{names.subject} {text}")
                     subjects.setdefault(code, []).append(names.subject)
     findings = [
@@ -150,11 +163,7 @@ class QueueNames(NamedTuple):
 
 
 def _check(
-    partitions: Sequence[pb.QueuePartition],
-    topic: TopicFacts,
-    names: QueueNames,
-    *,
-    is_protected: bool,
+    partitions: Sequence[pb.QueuePartition], topic: TopicFacts, group_id: str, names: QueueNames
 ) -> Iterator[tuple[FindingCode, str]]:
     if problem := next((one.problem for one in partitions if one.problem), ""):
         failure = problem if names.is_named else _HIDDEN_PROBLEM
@@ -168,11 +177,12 @@ def _check(
             f"has lost {records} to retention or a trim, most recently {ago} ago: send them "
             "again, and add workers or raise the retention; this warning lasts for a day",
         )
-    if not is_protected and (danger := next(_dangers(partitions, topic, names), "")):
+    is_named = group_id in topic.settings.protecting_queues
+    if not is_named and (danger := next(_dangers(partitions, topic, group_id, names), "")):
         yield FindingCode.QUEUE_NEAR_RETENTION, danger
-    limit_ms, _ = topic.settings.retention_limits
+    limit_ms = topic.settings.age_limit_ms(group_id)
     delay_ms = max(one.last_delay_ms for one in partitions)
-    if not is_protected and limit_ms is not None and delay_ms > limit_ms:
+    if limit_ms is not None and delay_ms > limit_ms:
         yield (
             FindingCode.QUEUE_DELAY_EXCEEDS_RETENTION,
             f"has a record that is delayed for {format_duration(delay_ms)}, but retention deletes "
@@ -188,18 +198,21 @@ def _check(
 
 
 def _dangers(
-    partitions: Sequence[pb.QueuePartition], topic: TopicFacts, names: QueueNames
+    partitions: Sequence[pb.QueuePartition], topic: TopicFacts, group_id: str, names: QueueNames
 ) -> Iterator[str]:
     """Describe each limit that is about to delete unfinished records."""
     limit_ms, limit_bytes = topic.settings.retention_limits
     workers = f"check its workers with {names.describe}"
     age_ms = max(one.oldest_age_ms for one in partitions)
     if limit_ms is not None and age_ms > limit_ms * WARNING_SHARE:
-        yield (
-            f"has an unfinished record that is {format_duration(age_ms)} old, and retention "
-            f"deletes records after {format_duration(limit_ms)}: {workers}, or run "
-            f"{names.protect(QUEUES, topic.group_ids)}"
-        )
+        subject = f"has an unfinished record that is {format_duration(age_ms)} old"
+        remedy = f"{workers}, or run {names.protect(QUEUES, topic.group_ids)}"
+        if group_id not in topic.settings.default_protecting_queues:
+            limit = format_duration(limit_ms)
+            yield f"{subject}, and retention deletes records after {limit}: {remedy}"
+        elif topic.filling_broker_ids:
+            end = protection_end(limit_ms, topic.filling_broker_ids)
+            yield f"{subject}, and {end}: free up disk space, {remedy}"
     for one, log in with_logs(partitions, topic.usage):
         # The oldest unfinished record is deleted once the newer records fill the limit.
         offsets = _offsets_from(log, one.start_offset)
@@ -216,6 +229,14 @@ def _dangers(
                 f"has not finished the oldest records of partition {one.partition}, which the disk "
                 f"limit of broker {min(hosts)} deletes next: {workers}, or raise the limit"
             )
+
+
+def protection_end(limit_ms: int, broker_ids: Collection[int]) -> str:
+    """Describe when the default protection ends on these brokers."""
+    return (
+        f"the default retention of {format_duration(limit_ms)} applies once the disk of "
+        f"broker {min(broker_ids)} is {FULL_DISK_SHARE:.0%} full"
+    )
 
 
 def with_logs(

@@ -1,22 +1,23 @@
 """Finds the topics whose retention a change lowers, and sums up what they lose, without I/O."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from millstream.v1 import monitoring_service_pb2 as pb
-from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
 from millstream_metadata.topics import tiering, topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
 
 
 def lowered_limits(
-    image: Image, request: pb.PreviewRetentionRequest, defaults: Mapping[str, str]
+    image: Image, request: pb.PreviewRetentionRequest, retention: NodeRetention
 ) -> list[usage_pb.TopicLimits]:
     """Return the new limits of the topics whose retention the change lowers, sorted by name.
-    ``defaults`` has the retention that applies now. Raises ServiceError."""
+    Raises ServiceError."""
+    defaults = retention.topic_configs
     if request.topic:
         topic = topic_by_name(image, request.topic)
         configs = topic_config.altered(topic.configs, request.set, request.unset, defaults)
@@ -25,27 +26,36 @@ def lowered_limits(
     elif request.set or request.unset:
         raise ServiceError(Reason.INVALID_REQUEST, "topic: this field is required with settings")
     else:
-        confirmed = {**defaults, **as_topic_configs(image.retention.pending())}
+        confirmed = retention.confirmed_topic_configs()
         topics = sorted(image.topics.values(), key=lambda topic: topic.name)
         changes = [(topic, topic_config.settings(topic.configs, confirmed)) for topic in topics]
     lowered = []
     for topic, changed in changes:
         before = topic_config.settings(topic.configs, defaults)
         ends_tiering = before.tiering and not changed.tiering
-        ends_protection = before.protecting_queues - changed.protecting_queues
+        ends_protection = (before.protecting_queues - changed.protecting_queues) or (
+            changed.retention_limits[0] is not None
+            and before.default_protecting_queues - _keeping_queues(changed)
+        )
         is_lower = any(map(_is_lower, changed.retention_limits, before.retention_limits))
         if ends_tiering or ends_protection or is_lower:
             age_ms, size_bytes = changed.retention_limits
+            # The default protection does not hold against a limit on the size.
+            queues = _keeping_queues(changed) if size_bytes is None else changed.protecting_queues
             lowered.append(
                 usage_pb.TopicLimits(
                     topic_id=topic.topic_id,
                     retention_ms=age_ms,
                     retention_bytes=size_bytes,
                     ends_tiering=ends_tiering,
-                    protecting_queues=sorted(changed.protecting_queues),
+                    protecting_queues=sorted(queues),
                 )
             )
     return lowered
+
+
+def _keeping_queues(settings: topic_config.TopicSettings) -> frozenset[str]:
+    return settings.protecting_queues | settings.default_protecting_queues
 
 
 def _is_lower(limit: int | None, former: int | None) -> bool:

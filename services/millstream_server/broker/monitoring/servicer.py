@@ -25,7 +25,11 @@ from millstream_server.broker.features.append_rewriting import AppendRewriting
 from millstream_server.broker.forwarding.group_listing import describe_lag
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.queue_listing import list_queues
-from millstream_server.broker.monitoring import protected_topic_health, queue_health
+from millstream_server.broker.monitoring import (
+    dead_letter_health,
+    protected_topic_health,
+    queue_health,
+)
 from millstream_server.broker.monitoring.group_health import group_findings, unchecked_findings
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.key_health import key_findings
@@ -194,15 +198,21 @@ class MonitoringServicer:
         """Return what a lower retention would delete."""
         self._check_image()
         image = await self._images.image()
-        lowered = lowered_limits(image, request, self._plane.retention.topic_configs)
-        question = usage_pb.GetExpiredRecordsRequest(topics=lowered)
+        lowered = lowered_limits(image, request, self._plane.retention)
+        reports = await self._ask_for_expired(image, lowered)
+        return preview_response(image, request, lowered, reports, caller.access)
+
+    async def _ask_for_expired(
+        self, image: Image, limits: Sequence[usage_pb.TopicLimits]
+    ) -> list[usage_pb.GetExpiredRecordsResponse]:
+        question = usage_pb.GetExpiredRecordsRequest(topics=limits)
 
         async def ask(node: NodeState) -> usage_pb.GetExpiredRecordsResponse:
             method = self._peers.usage_stub(image, node.node_id).GetExpiredRecords
             return await forward(method, question, None, _PREVIEW_TIMEOUT_S)
 
-        reports, _ = await ask_each(_brokers(image) if lowered else (), ask)
-        return preview_response(image, request, lowered, reports.values(), caller.access)
+        reports, _ = await ask_each(_brokers(image) if limits else (), ask)
+        return list(reports.values())
 
     def _check_image(self) -> None:
         """Without an image, the response would describe an empty cluster."""
@@ -256,7 +266,9 @@ class MonitoringServicer:
         measured = {
             name
             for name in behind
-            if settings[name].retention_limits[1] is not None or settings[name].protecting_queues
+            if settings[name].retention_limits[1] is not None
+            or settings[name].protecting_queues
+            or settings[name].default_protecting_queues
         }
         full_ids = queue_health.brokers_near_limit(reports.usage)
         limited = set()
@@ -282,6 +294,7 @@ class MonitoringServicer:
                 usage.get(name, pb.TopicUsage()),
                 limiting.get(name, ()),
                 group_ids(topic_by_name(image, name).configs, QUEUES),
+                queue_health.filling_brokers(reports.usage, topic_by_name(image, name)),
             )
             for name, one in settings.items()
         }
@@ -293,8 +306,11 @@ class MonitoringServicer:
         def may_name(group_id: str, topic: str) -> bool:
             return access.permits(GROUP, group_id) and access.permits(TOPIC, topic)
 
+        letters = list(dead_letter_health.exposed_backlogs(image, listing, defaults, reports.usage))
+        aging = await self._ask_for_expired(image, dead_letter_health.aging_limits(letters))
         return [
             *queue_health.queue_findings(listing, facts, may_name),
+            *dead_letter_health.dead_letter_findings(letters, aging, may_name),
             *protected_topic_health.retained_findings(listing, facts, space_bytes, may_name),
             *protected_topic_health.missing_queue_findings(listed_image, listing, may_name),
             *protected_topic_health.unprotected_findings(image, listing, defaults, may_name),

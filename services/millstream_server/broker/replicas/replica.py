@@ -14,6 +14,7 @@ from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.clock.timeline import Timeline
+from millstream_metadata.topics.default_protection import is_disk_full
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.completion import complete
@@ -152,6 +153,14 @@ class Replica:
         if not state.leading and (self.settings.tiering or protecting_queues):
             return self.log.start_offset  # Only the leader knows which records must stay.
         return self.finished.limit(state.high_watermark, state.leader_epoch, protecting_queues)
+
+    def expiry_end(self) -> int | None:
+        """Return the offset from which queues keep records beyond the default retention time, or
+        None if they keep none. A follower with a full disk stops waiting for its leader."""
+        queues, disk = self.settings.default_protecting_queues, self._context.disk
+        if not queues or is_disk_full(disk.total_bytes, disk.free_bytes):
+            return None
+        return self.retention_end(queues)
 
     # Appending
 

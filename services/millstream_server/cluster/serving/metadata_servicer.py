@@ -109,8 +109,10 @@ class MetadataServicer:
         )
         defaults = self._topic_defaults()
         for topic in found:
-            age_ms, _ = topic_config.settings(topic.configs, defaults).retention_limits
-            if age_ms is not None and not group_ids(topic.configs, QUEUES):
+            settings = topic_config.settings(topic.configs, defaults)
+            age_ms, _ = settings.retention_limits
+            keeps_jobs = settings.default_protecting_queues or group_ids(topic.configs, QUEUES)
+            if age_ms is not None and not keeps_jobs:
                 response.retention_ms[topic.name] = age_ms
         return response
 

@@ -63,7 +63,9 @@ class ClusterView:
         self._clock = clock
         self._channels = MetadataChannels(bootstrap, dial, stored_voters, store_voters)
         self._followed = FollowedImage(config.version_waiters_max)
-        self.retention = NodeRetention(identity.node_id, config.retention)
+        self.retention = NodeRetention(
+            identity.node_id, config.retention, config.chosen_retention_ms
+        )
         self._followed.subscribe(self.retention.image_changed)
         self._followed.subscribe(clock.image_changed)
         history = history or KnownHistory()

@@ -33,6 +33,13 @@ class ClusterQueues:
         """Store the outcomes that the client at this address has reported."""
         return await self._front.acknowledge(request, self._caller(address))
 
+    async def ensure_dead_letter_topics(
+        self, group_id: str, topics: Sequence[str], call: Call
+    ) -> None:
+        """Give a queue of this node its default dead-letter topics. Unlike the other methods, this
+        one acts with the client's permissions."""
+        await self._front.ensure_dead_letter_topics(group_id, topics, call.caller)
+
     async def settings(self, group_id: str, call: Call) -> Sequence[pb.QueueSetting]:
         """Return the settings of a group, which are the defaults if it does not exist. A consumer
         group has none."""
@@ -43,7 +50,7 @@ class ClusterQueues:
             if error.reason is Reason.INVALID_GROUP_ID and group_id:
                 return ()
             raise
-        # Kafka's defaults apply if the first member uses Kafka's protocol.
+        # Kafka's isolation level applies if the first member uses Kafka's protocol.
         defaults = list_settings({}, QueueSettings(), was_joined=True)
         return list({one.name: one for one in (*defaults, *response.settings)}.values())
 

@@ -12,6 +12,7 @@ from millstream_server.kafka.protocol.messages.share_group_heartbeat import (
     TopicPartitions,
 )
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.kafka.share_groups.cluster_queues import ClusterQueues
 from millstream_server.kafka.share_groups.local_queues import LocalQueues
 from millstream_server.queues.coordinator.coordinator import QueueCoordinator
 from millstream_server.queues.state.kafka_members import (
@@ -23,7 +24,7 @@ from millstream_server.runtime.rpc.access import TOPIC, Operation
 
 
 async def heartbeat(
-    queues: LocalQueues, request: ShareGroupHeartbeatRequest, call: Call
+    queues: LocalQueues, everywhere: ClusterQueues, request: ShareGroupHeartbeatRequest, call: Call
 ) -> ShareGroupHeartbeatResponse:
     """Join, leave or renew the session, depending on the member epoch of the request."""
     beat = Heartbeat(
@@ -50,6 +51,8 @@ async def heartbeat(
         if beat.topics:
             await queues.groups.catch_up((name, ()) for name in beat.topics)
         reply = await queues.call(apply)
+        if reply.topics:
+            await everywhere.ensure_dead_letter_topics(beat.group_id, reply.topics, call)
     except ServiceError as error:
         queues.groups.rejections.report(error, request.group_id, call)
         return ShareGroupHeartbeatResponse(error_code=code_for(error), error_message=error.message)

@@ -45,7 +45,7 @@ def share_group_routes(
     return [
         Route(
             share_group_heartbeat.API,
-            partial(members.heartbeat, local),
+            partial(members.heartbeat, local, everywhere),
             Operation.READ,
             _subscription,
             whole(share_group_heartbeat.ShareGroupHeartbeatResponse),

@@ -212,6 +212,9 @@ def cluster_config(config: NodeConfig, topics: LogTopics) -> ClusterConfig:
         metadata_version_max=config.metadata_version_max,
         topic_configs=topic_configs(config),
         retention={name: retention[name] for name, role in SETTING_ROLES.items() if role in roles},
+        chosen_retention_ms=(
+            config.log_retention_ms if "log_retention_ms" in config.model_fields_set else None
+        ),
         auto_create_topics=config.auto_create_topics_enable,
         log_topics=topics,
         node_settings=_node_settings(config),

@@ -5,7 +5,7 @@ letter, but cannot lose it.
 
 A mask on the dead-letter topic may reject a binary record. Keeping the record would block the
 queue, and copying it would leak its secret. Its dead letter is therefore *withheld*: it lacks the
-binary parts, and a retry reads the original.
+binary parts, and a retry reads the original, which the queue keeps like an unfinished job.
 """
 
 from collections.abc import Sequence
@@ -91,11 +91,12 @@ class DeadLetterWriter:
             outcomes = await results_of(
                 [self._publish(request, *entry, caller) for entry in by_partition.items()]
             )
-            for letters, failure in zip(by_partition.values(), outcomes, strict=True):
-                if failure is None:
-                    response.written_offsets.extend(record.offset for record, _ in letters)
+            for letters, outcome in zip(by_partition.values(), outcomes, strict=True):
+                if isinstance(outcome, ServiceError):
+                    failures.append(outcome)
                 else:
-                    failures.append(failure)
+                    response.written_offsets.extend(record.offset for record, _ in letters)
+                    response.withheld_offsets.extend(outcome)
         return response
 
     async def _find_target(self, name: str) -> TopicState:
@@ -171,17 +172,18 @@ class DeadLetterWriter:
         partition: int,
         letters: Sequence[_Letter],
         caller: Caller,
-    ) -> ServiceError | None:
-        """Append copies to a partition of the dead-letter topic. Return the error if this fails."""
+    ) -> list[int] | ServiceError:
+        """Append copies to a partition of the dead-letter topic. Return the offsets of the records
+        whose content was withheld, or the error."""
         erasure_count = len(self._context.cluster.image.backups.erasures)
         topic = request.dead_letter_topic
         try:
-            await self._publish_or_withhold(request, partition, letters, caller)
+            withheld_offsets = await self._publish_or_withhold(request, partition, letters, caller)
             if len(self._context.cluster.image.backups.erasures) > erasure_count:
                 await self._warn_of_erased(request, letters, erasure_count)
         except ServiceError as error:
             return ServiceError(error.reason, f"{topic}-{partition}: {error.message}")
-        return None
+        return withheld_offsets
 
     async def _publish_or_withhold(
         self,
@@ -189,12 +191,12 @@ class DeadLetterWriter:
         partition: int,
         letters: Sequence[_Letter],
         caller: Caller,
-    ) -> None:
+    ) -> list[int]:
         topic = request.dead_letter_topic
         copies = [copy for _, copy in letters]
         try:
             await self._publisher.publish_copies(topic, partition, copies, caller)
-            return
+            return []
         except ServiceError as error:
             if not (rejected := rejected_indexes(error)):
                 raise
@@ -207,8 +209,8 @@ class DeadLetterWriter:
             topic=topic,
             group=request.group_id,
             record_count=len(rejected),
-            action="retry them before retention deletes their originals",
         )
+        return [letters[index][0].offset for index in rejected]
 
     async def _warn_of_erased(
         self, request: pb.WriteDeadLettersRequest, letters: Sequence[_Letter], after: int

@@ -2,7 +2,7 @@
 client's permissions."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import Image, TopicState
@@ -90,6 +90,33 @@ class QueueCalls:
         if group is not None and not image.backups.is_importing:
             group.make_space_for(routes, image.topic_ids)
         check_dead_letter_topics({**(group.dead_letter_topics if group else {}), **routes})
+
+    def without_dead_letter_topic(self, group_id: str, sources: Iterable[str]) -> list[str]:
+        """Select the topics for which no dead-letter topic was chosen. Raises ServiceError if the
+        queue neither exists nor can be created."""
+        runtime = self.runtime(group_id)
+        if (group := runtime.groups().get(group_id)) is None:
+            runtime.core.check_new_group(group_id)
+            return list(sources)
+        return [source for source in sources if source not in group.dead_letter_topics]
+
+    def has_space_for(self, request: pb.ConfigureQueueRequest) -> bool:
+        """Return True if the queue can store the dead-letter topics of a request."""
+        group = self.runtime(request.group_id).groups().get(request.group_id)
+        try:
+            self._check_space(group, request.dead_letter_topics)
+        except ServiceError:
+            return False
+        return True
+
+    def add_dead_letter_topics(self, request: pb.ConfigureQueueRequest) -> None:
+        """Set the dead-letter topics of a request, but replace none that was chosen meanwhile. The
+        next write stores them, at the latest before any dead letter is copied."""
+        runtime = self.runtime(request.group_id)
+        runtime.begin()
+        group = runtime.core.ensure_group(request.group_id)
+        routes = {**request.dead_letter_topics, **group.dead_letter_topics}
+        group.configure(group.own_settings, routes)
 
     def add_dead_letter_sources(self, queue: pb.Queue) -> None:
         """Add the progress of single sources to the description of a queue."""

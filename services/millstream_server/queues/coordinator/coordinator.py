@@ -20,6 +20,7 @@ from millstream_server.queues.coordinator.protected_topics import (
     has_topics_to_adopt,
     report_finished,
 )
+from millstream_server.queues.coordinator.registrations import update_registrations
 from millstream_server.queues.coordinator.runtime import QUEUES, QueueRuntime
 from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.state.settings import QueueConfig
@@ -54,6 +55,7 @@ class QueueCoordinator:
         self._channels = BrokerChannels(lambda: NodeChannels(dial))
         self._shard_logs = BrokerShardLogs(QUEUES.topic, image, self._channels, shard_config)
         self._leaders = LeaderLogs(cluster, dial)
+        self._registration_due = asyncio.Event()
 
         def start(lease: ShardLease) -> QueueRuntime:
             return QueueRuntime(
@@ -62,6 +64,7 @@ class QueueCoordinator:
                 self._shard_logs.shard(lease.shard),
                 self._leaders,
                 image,
+                self._registration_due.set,
                 config=shard_config,
                 clock=clock,
                 new_state=partial(QueueShard, config, self._check_not_a_consumer_group),
@@ -87,8 +90,17 @@ class QueueCoordinator:
         if not self._cluster.image.queue_shards and has_topics_to_adopt(self._cluster.image):
             with suppress(ServiceError):
                 await ensure_queue_shards(self._cluster, _CREATION_MS)
+        self._registration_due.set()
         await self.metrics.sample()
         await asyncio.gather(*map(self._report_finished, self.shards.serving()))
+
+    async def keep_registered(self) -> None:
+        """Register the queues with their topics, until the task is cancelled."""
+        while True:
+            await self._registration_due.wait()
+            self._registration_due.clear()
+            shards = self.shards.serving()
+            await asyncio.gather(*(update_registrations(one, self._cluster) for one in shards))
 
     async def _report_finished(self, runtime: QueueRuntime) -> None:
         with suppress(ServiceError):

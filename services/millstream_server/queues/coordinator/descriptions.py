@@ -127,6 +127,9 @@ class QueueDescriptions:
                     described.delayed += feed.ahead.count_not_due(offset, now.continuous_ms)
         for name, (before, logs) in facts.dead_letter_logs.items():
             group.backlogs.note_logs(name, before, logs)
+        if not any(backlog.waiting for backlog in group.backlogs.values.values()):
+            for state in group.partitions.values():
+                state.release_originals()
         for topic in self._dead_letters(group):
             backlog = group.backlogs.of(topic.name, topic.topic_id)
             offsets = [backlog.next_offsets.get(one.number, 0) for one in topic.partitions]

@@ -125,6 +125,7 @@ class Dispatcher:
         key = topic.topic_id, number
         if key not in self.feeds:
             self.group.subscribe(topic.topic_id, len(topic.partitions))
+            self._context.note_use(self.group.group_id, topic)
             self.feeds[key] = PartitionFeed(self.group, key, topic.name, self._context, self.plan)
         return self.feeds[key]
 

@@ -10,6 +10,7 @@ from millstream.shared.backoff import Backoff
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
+from millstream_server.cluster.dead_letter_topics import missing_dead_letter_topic
 from millstream_server.queues.coordinator.context import QueueContext
 from millstream_server.queues.state.group import PartitionKey, ShareGroup
 from millstream_server.queues.state.lasting_limit import LastingLimit
@@ -327,14 +328,17 @@ class PartitionFeed:
         assert self.stock is not None
         state = self.stock.state
         topic = self._group.dead_letter_topics.get(self.topic)
+        if topic is None:
+            raise missing_dead_letter_topic(self.context.image(), self._group.group_id, self.topic)
         if not topic:
             error = next(state.dead_records())[2]
             self.log.warning(
-                "a queue without a dead-letter topic discarded records",
+                "a queue discarded failed records, because its dead-letter topic is set to none",
                 record_count=state.discard_dead(),
                 error=error,
             )
             return
+        self.context.note_use(self._group.group_id, self.context.image().topic(topic))
         dead = sorted(islice(state.dead_records(), _DEAD_LETTERS_MAX))
         # Until their death is stored, another coordinator could still deliver the records.
         await self.context.stored()
@@ -349,6 +353,7 @@ class PartitionFeed:
             ],
         )
         written = await self.context.logs.write_dead_letters(request)
+        state.keep_originals(written.withheld_offsets)
         state.note_dead_letters(written.written_offsets)
         self._group.backlogs.note_written(topic, len(written.written_offsets))
         self.note_log_start(written.start_offset)

@@ -49,11 +49,15 @@ class QueueRuntime(ShardRuntime[QueueShard]):
         log: ShardLog,
         logs: QueueLogs,
         image: Callable[[], Image],
+        register: Callable[[], None],
         **options: Any,
     ) -> None:
-        """``options`` are those of ``ShardRuntime``."""
+        """``register`` is that of ``QueueContext``, and ``options`` are those of
+        ``ShardRuntime``."""
         super().__init__(QUEUES, lease, node_id, log, **options)
-        self._context = QueueContext(logs, self._clock, image, self.stored, self._soon, self._start)
+        self._context = QueueContext(
+            logs, self._clock, image, self.stored, self._soon, self._start, register
+        )
         self._dispatchers: dict[str, Dispatcher] = {}
         self._background: set[asyncio.Task[None]] = set()
         # The callers of ``stored`` whose changes have not been passed to the log yet.

@@ -8,7 +8,7 @@ topics, writes the audit line and charges the quotas.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from copy import copy
 from typing import TYPE_CHECKING, Any
 
@@ -27,6 +27,7 @@ from millstream_server.queues.coordinator.dispatcher import bytes_max_of, wait_m
 from millstream_server.queues.coordinator.protected_topics import has_topics_to_adopt
 from millstream_server.queues.coordinator.shards import ensure_queue_shards
 from millstream_server.queues.serving import permissions
+from millstream_server.queues.serving.default_dead_letters import DefaultDeadLetters
 from millstream_server.queues.serving.forwarding import SERVICE, QueueForwarder, path_of
 from millstream_server.queues.serving.topics import QueueTopics
 from millstream_server.queues.state.group import changed_settings, check_id, check_receive
@@ -71,6 +72,7 @@ class QueueFront:
         self._local = local
         self._images = FreshImages(plane)
         self._topics = QueueTopics(plane, self._images, config)
+        self._dead_letters = DefaultDeadLetters(plane, self._topics)
         self._router = CoordinatorRouter(plane, node_id, config, dial, ensure_queue_shards)
         self._forwarder = QueueForwarder(plane, self._router)
 
@@ -112,6 +114,7 @@ class QueueFront:
         calls = self._own_coordinator().calls
         await self._topics.catch_up((name, ()) for name in request.topics)
         await self._topics.catch_up((one.topic, (one.partition,)) for one in request.partitions)
+        await self.ensure_dead_letter_topics(request.group_id, request.topics, caller)
         response = await calls.receive(request, caller.host)
         if caller.access.enforced and response.deliveries:
             # A permission may have been revoked while the call waited.
@@ -126,6 +129,12 @@ class QueueFront:
                 for problem in response.problems
             ]
         return response
+
+    async def ensure_dead_letter_topics(
+        self, group_id: str, topics: Iterable[str], caller: Caller
+    ) -> None:
+        """Give a queue of this node the default dead-letter topics that a worker may write to."""
+        await self._dead_letters.ensure(self._own_coordinator().calls, group_id, topics, caller)
 
     async def receive_within_quota(
         self, request: pb.ReceiveRequest, caller: Caller

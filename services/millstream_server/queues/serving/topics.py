@@ -5,7 +5,6 @@ from collections.abc import Iterable, Mapping
 from millstream.shared.units.settings import MILLISECONDS
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.topics import topic_config
-from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
@@ -58,6 +57,14 @@ class QueueTopics:
         await caller.access.check(topics(missing, Operation.CREATE))
         return bool(missing)
 
+    def can_take_dead_letters(self, source: str, name: str) -> bool:
+        """Return True if ``name`` is a valid dead-letter topic for ``source``."""
+        try:
+            check_dead_letter_topic(self._plane.image, source, name, self._topic_defaults())
+        except ServiceError:
+            return False
+        return True
+
     async def create_dead_letters(self, request: pb.ConfigureQueueRequest, caller: Caller) -> None:
         """Create the missing topics of a request that ``check_dead_letters`` has accepted."""
         routes, created = _routes(request), []
@@ -91,9 +98,9 @@ class QueueTopics:
 
     def _retention_ms(self, name: str, group_id: str) -> int | None:
         topic = self._plane.image.topic(name)
-        if topic is None or group_id in group_ids(topic.configs, QUEUES):
+        if topic is None:
             return None
-        return topic_config.settings(topic.configs, self._topic_defaults()).retention_limits[0]
+        return topic_config.settings(topic.configs, self._topic_defaults()).age_limit_ms(group_id)
 
     async def _missing(self, names: Iterable[str]) -> list[str]:
         distinct = dict.fromkeys(names, ())

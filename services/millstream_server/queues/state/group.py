@@ -36,8 +36,8 @@ _ROUTE_BYTES = 64
 _CLIENT_ID_CHARACTERS_MAX = 255
 # Kafka's epochs are signed 32-bit numbers.
 _EPOCH_MAX = (1 << 31) - 1
-# Unlike Kafka's defaults, these neither skip the jobs that were sent before the first worker
-# started, nor run aborted jobs.
+# Unlike Kafka's default, this isolation level runs no aborted jobs. The start is stored too,
+# because a coordinator of release 0.7.0 has another default.
 _SAFE_SETTINGS = {AUTO_OFFSET_RESET: "earliest", ISOLATION_LEVEL: "read_committed"}
 
 

@@ -131,6 +131,12 @@ class SharePartition:
             offsets.append(delayed)
         return min(offsets)
 
+    def needed_offset(self) -> int:
+        """Return the offset below which retention may delete all records."""
+        position, start_offset = self.position, self.start_offset()
+        is_withheld = position.HasField("withheld_offset")
+        return min(position.withheld_offset, start_offset) if is_withheld else start_offset
+
     def lock_usage(self, member_id: str = "") -> LockUsage:
         """Return the locks in use, as a member sees them. By default, it is one without locks."""
         return LockUsage(len(self._lock_of), self.dead_count, self._locked_by.get(member_id, 0))
@@ -365,6 +371,20 @@ class SharePartition:
     def note_dead_letters(self, offsets: Iterable[int]) -> None:
         """Finish dead records whose copies are stored."""
         self.position.dead_letters += self._remove_dead(set(offsets).__contains__)
+
+    def keep_originals(self, offsets: Sequence[int]) -> None:
+        """Keep finished records from retention, because their dead letters lack the content."""
+        if offsets:
+            position = self.position
+            known = [position.withheld_offset] if position.HasField("withheld_offset") else []
+            position.withheld_offset = min([*known, *offsets])
+            self._on_change()
+
+    def release_originals(self) -> None:
+        """Undo ``keep_originals``, once no dead letter is waiting."""
+        if self.position.HasField("withheld_offset"):
+            self.position.ClearField("withheld_offset")
+            self._on_change()
 
     def discard_dead(self) -> int:
         """Finish all dead records without copies, and return their number."""

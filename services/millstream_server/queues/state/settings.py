@@ -16,8 +16,6 @@ ISOLATION_LEVEL = "share.isolation.level"
 LOCKS_MAX = "share.partition.max.record.locks"
 #: The most locks of a partition without a fixed limit. All its ready records fit into one record.
 LOCKS_CAPACITY = 64_000
-#: The settings whose defaults depend on whether a queue's first member uses gRPC or Kafka.
-SET_BY_FIRST_MEMBER = (AUTO_OFFSET_RESET, ISOLATION_LEVEL)
 _BY_DURATION = re.compile(
     r"by_duration:P(?=.*\d)(?:(\d{1,6})D)?"
     r"(?:T(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,12}(?:\.\d{1,9})?)S)?)?",
@@ -27,9 +25,10 @@ _UNIT_MS = (86_400_000, 3_600_000, 60_000, 1_000)
 
 
 class QueueSettings(Struct, frozen=True):
-    """The settings in effect for one queue. The default values are Kafka's."""
+    """The settings in effect for one queue. The default values are Kafka's, except that a queue
+    does not skip the jobs that were sent before its first worker started."""
 
-    auto_offset_reset: str = "latest"
+    auto_offset_reset: str = "earliest"
     delivery_count_limit: int = 5
     heartbeat_interval_ms: int = 5_000
     isolation: str = "read_uncommitted"
@@ -154,10 +153,11 @@ def settings_of(own: Mapping[str, str], defaults: QueueSettings) -> QueueSetting
 def list_settings(
     own: Mapping[str, str], settings: QueueSettings, *, was_joined: bool
 ) -> list[pb.QueueSetting]:
-    """Describe the settings of a queue, except those that its first member has yet to decide."""
+    """Describe the settings of a queue, except an isolation level that the protocol of its first
+    member has yet to decide."""
     listed = []
     for name, row in _ROWS.items():
-        if name in SET_BY_FIRST_MEMBER and name not in own and not was_joined:
+        if name == ISOLATION_LEVEL and name not in own and not was_joined:
             continue
         value = settings.locks_capacity if name == LOCKS_MAX else getattr(settings, row.attribute)
         text = str(value).lower() if isinstance(value, bool) else str(value)

@@ -424,17 +424,21 @@ class Log(LogFiles):
         now: Timeline,
         end_offset: int,
         *,
+        expiry_end: int | None = None,
         by_size: bool = True,
         lasting_bytes: int | None = None,
     ) -> int:
         """Apply time-based and size-based retention, and return the number of bytes removed.
 
-        No record at or above ``end_offset`` is deleted. The active segment is rolled if it contains
-        records that are due for deletion. More records may be due if the result is not 0, or while
-        ``is_trimming`` is true. Raises DiskFullError and the log's ``failure``.
-        ``LogRetention.counted_bytes`` explains ``lasting_bytes``.
+        No record at or above ``end_offset`` is deleted, and none at or above ``expiry_end`` for its
+        age. The active segment is rolled if it contains records that are due for deletion. More
+        records may be due if the result is not 0, or while ``is_trimming`` is true. Raises
+        DiskFullError and the log's ``failure``. ``LogRetention.counted_bytes`` explains
+        ``lasting_bytes``.
         """
-        return self.retention.retain(now, end_offset, by_size=by_size, lasting_bytes=lasting_bytes)
+        return self.retention.retain(
+            now, end_offset, expiry_end=expiry_end, by_size=by_size, lasting_bytes=lasting_bytes
+        )
 
     def expire_producers(self, now: Timeline, stable_offset: int) -> dict[int, ProducerState]:
         """Leave the expired producers out of later snapshots, and return them. Pass the result to

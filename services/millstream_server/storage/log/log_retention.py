@@ -66,7 +66,13 @@ class LogRetention:
         return self._files.segments.all[0].base_offset < self._files.start_offset
 
     def retain(
-        self, now: Timeline, end_offset: int, *, by_size: bool, lasting_bytes: int | None
+        self,
+        now: Timeline,
+        end_offset: int,
+        *,
+        expiry_end: int | None,
+        by_size: bool,
+        lasting_bytes: int | None,
     ) -> int:
         """Delete the records that are due, and run a step of trimming the oldest segment. Returns
         the number of bytes removed."""
@@ -81,7 +87,9 @@ class LogRetention:
             rolled = files.segments.all[:-1]
             numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
             facts = (self._facts(rolled, number, now) for number in numbers)
-            start = self._due_start(rolled, facts, config, end_offset, now, lasting_bytes)
+            start = self._due_start(
+                rolled, facts, config, end_offset, now, lasting_bytes, expiry_end
+            )
             if start > files.start_offset or (rolled and rolled[0].tail.next_offset <= start):
                 self._advance_start(start)
             self._read(files.segments.all[0], partial(self.trimmer.step, now.wall_ms))
@@ -274,6 +282,7 @@ class LogRetention:
         end_offset: int,
         now: Timeline,
         lasting_bytes: int | None = None,
+        expiry_end: int | None = None,
     ) -> int:
         """Return the log start offset after retention. It lies within a segment only if whole
         segments would leave the log far above retention.bytes, as after that limit was lowered."""
@@ -288,6 +297,7 @@ class LogRetention:
             start_offset=files.start_offset,
             end_offset=end_offset,
             now_ms=now.wall_ms,
+            expiry_end=expiry_end,
         )
         deleted = list(takewhile(lambda segment: segment.tail.next_offset <= start, segments))
         if limit is None or len(deleted) == len(segments):

@@ -83,11 +83,13 @@ def start_after_retention(
     start_offset: int,
     end_offset: int,
     now_ms: int,
+    expiry_end: int | None = None,
 ) -> int:
     """Return the new log start offset, which is the end offset of the last segment to delete.
 
     Segments are deleted oldest first, by time or by size. A segment that ends above ``end_offset``
-    is never deleted. ``rolled`` is consumed only up to the first segment that is retained.
+    is never deleted, and one that ends above ``expiry_end`` only by size. ``rolled`` is consumed
+    only up to the first segment that is retained.
     """
     excess = 0 if config.retention_bytes is None else log_bytes - config.retention_bytes
     for segment in rolled:
@@ -97,7 +99,8 @@ def start_after_retention(
             segment.append_timestamp_ms, segment.max_timestamp_ms, config, now_ms
         )
         aged = config.retention_ms is not None and appended_ms < now_ms - config.retention_ms
-        if not aged and excess < segment.size_bytes:
+        is_held = expiry_end is not None and segment.end_offset > expiry_end
+        if (is_held or not aged) and excess < segment.size_bytes:
             break
         excess -= segment.size_bytes
         start_offset = max(start_offset, segment.end_offset)

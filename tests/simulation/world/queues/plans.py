@@ -32,6 +32,7 @@ def draw_queue_plan(seed: int, *, faults: bool = True) -> Plan:
     if other := faults and random.choice((None, None, draw_leader_plan, draw_power_plan)):
         base = other(seed)
     lasts_s = random.uniform(*_LASTS_S)
+    protection = Random(f"{seed}/queue-retention").random()
     queue = QueuePlan(
         lock_duration_ms=random.choice((1_000, 2_000, 4_000)),
         delivery_count_limit=random.choice((2, 3, 5)),
@@ -41,10 +42,12 @@ def draw_queue_plan(seed: int, *, faults: bool = True) -> Plan:
         pause_s=random.choice((0.1, 0.3)),
         delayed_burst=random.choice((0, 300, 550)),
         drift_ppm=tuple(random.randint(-200, 200) if faults else 0 for _ in range(2)),
-        is_protected=Random(f"{seed}/queue-retention").random() < 0.5,
+        is_protected=protection < 0.6,
+        is_protected_by_default=0.2 < protection < 0.6,
     )
-    # Jobs must stay until the queue has finished them.
-    kept = [fault for fault in base.faults if fault.kind != "delete_records"]
+    # Jobs must stay until the queue has finished them. A full disk ends the default protection.
+    left_out = {"delete_records", *(["disk_full"] if queue.is_protected_by_default else [])}
+    kept = [fault for fault in base.faults if fault.kind not in left_out]
     drawn = (*kept, *_faults(random, lasts_s)) if faults else ()
     flush_mode = random.choice(("fsync", "fsync", "fsync", "fsync", "page_cache"))
     return replace(
@@ -66,6 +69,12 @@ def _topics(
     dead_letters = TopicPlan("jobs.failed", 1, 3, configs)
     if not queue.is_protected:
         return jobs, dead_letters
+    if queue.is_protected_by_default:
+        unlimited = {"retention.ms": "-1"}  # Until the queue is registered; see ``workload.py``.
+        return (
+            replace(jobs.with_configs(unlimited), expires_by_default=True),
+            dead_letters.with_configs(unlimited),
+        )
     brief = {"retention.ms": "100"}
     return (
         jobs.with_configs({**brief, "retention.queues": GROUP}),
@@ -153,6 +162,12 @@ def _jobs_outlive_retention(random: Random) -> Plan:
     return _scene(faults, replace(_BUSY, is_protected=True))
 
 
+def _jobs_outlive_default_retention(random: Random) -> Plan:
+    """Like ``_jobs_outlive_retention``, but no setting of the topics names the queue."""
+    queue = replace(_BUSY, is_protected=True, is_protected_by_default=True)
+    return _scene(_jobs_outlive_retention(random).faults, queue)
+
+
 QUEUE_SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
     for scene in (
@@ -161,5 +176,6 @@ QUEUE_SCENES: dict[str, Callable[[Random], Plan]] = {
         _frozen_queue,
         _dead_letters_held_up,
         _jobs_outlive_retention,
+        _jobs_outlive_default_retention,
     )
 }

@@ -1,7 +1,7 @@
 """The queue of a schedule with its producer and workers, and the checks of their history."""
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -10,6 +10,8 @@ from millstream._client import methods
 from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream.v1 import queue_service_pb2 as pb
+from millstream.v1.metadata_service_pb2 import AlterConfigsRequest
+from millstream_metadata.topics.default_protection import registered_queues
 from millstream_server.queues.state.group import ShareGroup
 from tests.checker.queues.history import QueueHistory
 from tests.checker.queues.locks import Clocks
@@ -75,6 +77,23 @@ class Queue:
         self._operator.spawn(self._configure(request))
 
     async def _configure(self, request: pb.ConfigureQueueRequest) -> None:
+        await self._retry(lambda client: client.call_group(GROUP, methods.CONFIGURE_QUEUE, request))
+        self.is_configured = True
+
+    async def _use_default_retention(self, topic: str) -> None:
+        """Remove a topic's retention.ms once the queue is registered with it. The default of the
+        simulation is so brief that it would delete jobs before any queue could read them."""
+        while not self._is_registered(topic):  # noqa: ASYNC110
+            await asyncio.sleep(_RETRY_S)
+        request = AlterConfigsRequest(topic=topic, unset=["retention.ms"])
+        await self._retry(lambda client: client.call(methods.ALTER_CONFIGS, request))
+        self._world.count("queue_default_protections")
+
+    def _is_registered(self, name: str) -> bool:
+        topics = (one.view.image.topic(name) for one in self._world.brokers if one.serves)
+        return any(topic and GROUP in registered_queues(topic.configs) for topic in topics)
+
+    async def _retry(self, call: Callable[[AsyncClient], Awaitable[object]]) -> None:
         world, process = self._world, self._operator
         servers = ",".join(machine.address for machine in world.brokers)
         while True:
@@ -86,17 +105,19 @@ class Queue:
             )
             with suppress(MillstreamError):
                 await client.start()
-                await client.call_group(GROUP, methods.CONFIGURE_QUEUE, request)
+                await call(client)
                 break
             await client.close()
             await asyncio.sleep(_RETRY_S)
-        self.is_configured = True
         await client.close()
 
     def start(self) -> None:
         """Start the workers."""
         for worker in self.workers:
             worker.start()
+        if self._plan.queue is not None and self._plan.queue.is_protected_by_default:
+            for topic in self._plan.topics:
+                self._operator.spawn(self._use_default_retention(topic.name))
 
     def note_clocks(self) -> None:
         """Call this after a fault. A leader whose wall clock is ahead delivers jobs early."""

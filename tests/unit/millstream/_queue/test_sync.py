@@ -317,7 +317,7 @@ def test_flush_times_out_while_outcomes_are_unconfirmed(server):
 def test_a_denial_is_raised(server, method):
     server.faults[method].append(PermissionDeniedError("no"))
     with pytest.raises(PermissionDeniedError):
-        process(server.blocking(), print)
+        process(server.blocking(max_attempts=3), print)
 
 
 def test_a_denied_acknowledgement_is_raised(server):
@@ -334,14 +334,14 @@ def test_a_denied_acknowledgement_is_raised(server):
 def test_a_missing_topic_does_not_hold_up_the_others(server, caplog):
     server.missing_topics.add("later")
     server.add(0)
-    with server.blocking(["later", TOPIC]) as queue:
+    with server.blocking(["later", TOPIC], dead_letters="failed") as queue:
         assert len(queue.receive()) == 1
         assert "no topic is named 'later'" in caplog.text
         server.missing_topics.clear()
         wait_until(
             lambda: queue.receive(timeout=0) or "later" in server.requests["Receive"][-1].topics
         )
-    assert server.queue.dead_letter_topics["later"] == "later.failed"
+    assert server.queue.dead_letter_topics["later"] == "failed"
 
 
 def test_a_problem_is_logged_once(server, caplog):
@@ -366,7 +366,7 @@ def test_a_queue_that_forbids_renewals_still_gets_the_outcomes(caplog):
 
 def test_a_deleted_queue_loses_its_locks_and_is_configured_again(server):
     server.add(0)
-    with server.blocking() as queue:
+    with server.blocking(dead_letters="jobs.failed") as queue:
         (job,) = queue.receive()
         server.queue = None
         server.faults["Acknowledge"].append(UnknownGroupError())
@@ -384,7 +384,6 @@ def test_a_deleted_queue_loses_its_locks_and_is_configured_again(server):
 @pytest.mark.parametrize(
     ("before", "arguments", "after"),
     [
-        (None, {}, "jobs.failed"),
         ("chosen", {}, "chosen"),
         ("", {}, ""),
         ("chosen", {"dead_letters": "mine"}, "mine"),
@@ -397,6 +396,14 @@ def test_only_an_explicit_argument_replaces_the_dead_letter_topic(server, before
     with server.blocking(**arguments):
         assert server.queue.dead_letter_topics == {TOPIC: after}
     assert len(server.requests["ConfigureQueue"]) == (before != after)
+
+
+@pytest.mark.parametrize(("version", "chosen"), [("0.8.0", {}), ("0.7.0", {TOPIC: "jobs.failed"})])
+def test_only_an_older_server_is_asked_for_the_default_dead_letter_topic(server, version, chosen):
+    server.node.version = version
+    server.queue = pb.Queue()
+    with server.blocking():
+        assert server.queue.dead_letter_topics == chosen
 
 
 def test_settings_are_sent_only_if_they_differ(server):

@@ -30,7 +30,13 @@ async def test_a_locked_record_is_not_delivered_to_another_member(queues):
     assert await queues.receive("c") == {}
 
 
-async def test_a_queue_of_kafka_members_starts_at_the_end(queues):
+async def test_a_queue_of_kafka_members_starts_at_the_earliest_record(queues):
+    queues.send(2)
+    assert await queues.receive("a", partitions=FIRST_PARTITION) == {0: 1, 1: 1}
+
+
+async def test_a_queue_can_be_set_to_start_at_the_end(queues):
+    await queues.configure(share_auto_offset_reset="latest")
     queues.send(3)
     assert await queues.receive("a", partitions=FIRST_PARTITION) == {}
     queues.send(1)

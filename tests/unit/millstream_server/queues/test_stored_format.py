@@ -55,9 +55,10 @@ GOLDEN = [
             discarded=3,
             expired=2,
             expired_timestamp_ms=DUE_MS,
+            withheld_offset=5,
         ),
         "0a016710032210000102030405060708090a0b0c0d0e0f2802",
-        "08f403100018e0032004280330023880a0f1c2b134",
+        "08f403100018e0032004280330023880a0f1c2b1344005",
     ),
     (
         part(pb.QUEUE_RECORD_KIND_READY),
@@ -156,6 +157,7 @@ def test_the_golden_bytes_load_as_a_queue():
     state = group.partitions[TOPIC, 2]
     assert state.position.expired_timestamp_ms == DUE_MS
     assert (state.position.next_offset, state.ready, state.suspects) == (500, {10: 1, 11: 2}, {11})
+    assert state.needed_offset() == 5
     assert state.held("m", 5) == [20]
     assert list(state.dead_records()) == [(30, 7, "no route")]
     assert list(state.delayed.take_due(DUE_MS + 2, 10).items()) == [(50, 2), (40, 1)]

@@ -45,6 +45,14 @@ def test_nothing_beyond_the_given_end_is_removed() -> None:
     assert start(LogConfig(retention_ms=0), 99 * HOUR, end_offset=25) == 20
 
 
+@pytest.mark.parametrize(("limit", "kept_from"), [(None, 10), (150, 20)])
+def test_beyond_the_end_of_expiry_only_the_size_counts(limit: int | None, kept_from: int) -> None:
+    config = LogConfig(retention_ms=0, retention_bytes=limit)
+    assert kept_from == start_after_retention(
+        CLOSED, 350, config, start_offset=3, end_offset=99, now_ms=99 * HOUR, expiry_end=15
+    )
+
+
 def kept(append_ms: int, record_ms: int, now_ms: int) -> bool:
     """Return whether the records are kept, with a retention of one hour."""
     facts = [SegmentFacts(10, 100, record_ms, append_ms)]

@@ -1,5 +1,7 @@
 """Applies retention.ms and retention.bytes to the archived part of a log."""
 
+from msgspec.structs import replace
+
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.manifests.format import ArchivedSegment
@@ -37,6 +39,10 @@ class ArchiveRetention:
         log = self._replica.log
         config = self._replica.log.config
         start_offset = await self._due_start(config)
+        if (expiry_end := self._replica.expiry_end()) is not None and expiry_end < start_offset:
+            start_offset = max(
+                expiry_end, await self._due_start(replace(config, retention_ms=None))
+            )
         start_offset = min(start_offset, self._replica.retention_end())
         if start_offset > log.start_offset:
             await self._manifest.check()

@@ -77,6 +77,6 @@ def _warn_of_unfinished_jobs(invocation: Invocation, admin: "Admin") -> None:
             invocation.output.warn(
                 f"warning: queue {as_code(queue.group_id)} has "
                 f"{counted(queue.depth, 'unfinished job')}, which can expire before a worker runs "
-                f"them; raise retention.ms of {', '.join(queue.topics)} first, or add --keep-ages. "
-                "Topics with retention.queues keep their jobs"
+                f"them if a retention time is set for {', '.join(queue.topics)}: raise it first, "
+                "or add --keep-ages. The default retention and retention.queues keep them"
             )

@@ -190,8 +190,8 @@ def delete(
 ) -> None:
     """Delete a queue that has no workers.
 
-    The records and the dead letters stay in their topics. A worker that starts later creates a new
-    queue, which may deliver all records again.
+    The records and the dead letters stay in their topics, until their retention deletes them. A
+    worker that starts later creates a new queue, which may deliver all records again.
     """
     with invocation.admin() as admin:
         queue = admin.describe_queue(group)
@@ -200,6 +200,8 @@ def delete(
         subject = f"the state of {group} in {', '.join(topics)}" if topics else group
         depth = sum(one.depth for one in queue.partitions if not topics or one.topic in topics)
         details = f"{subject}, with {counted(depth, 'unfinished record')}"
+        if queue.dead_letters_waiting and not topics:
+            details += f" and {counted(queue.dead_letters_waiting, 'waiting dead letter')}"
         if invocation.dry_run:
             invocation.output.note(f"would delete {details}")
             return

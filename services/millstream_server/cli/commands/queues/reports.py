@@ -118,14 +118,13 @@ def settings_table(settings: Sequence["QueueSetting"]) -> Table:
 
 
 def note_undecided_settings(invocation: Invocation, settings: Sequence["QueueSetting"]) -> None:
-    """Explain the settings that a queue does not list before its first worker has started."""
-    from millstream_server.queues.state.settings import SET_BY_FIRST_MEMBER
+    """Explain the setting that a queue does not list before its first worker has started."""
+    from millstream_server.queues.state.settings import ISOLATION_LEVEL
 
-    listed = {setting.name for setting in settings}
-    if names := [name for name in SET_BY_FIRST_MEMBER if name not in listed]:
+    if ISOLATION_LEVEL not in {setting.name for setting in settings}:
         invocation.output.note(
-            f"the first worker decides {' and '.join(names)}: by default, a Python or gRPC worker "
-            "reads committed records from the earliest, and a Kafka client all from the latest"
+            f"the first worker decides {ISOLATION_LEVEL}: by default, a Python or gRPC worker "
+            "reads committed records, and a Kafka client all records"
         )
 
 

@@ -7,6 +7,7 @@ from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import OFFSETS_TOPIC, SHARE_GROUPS_TOPIC
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.default_protection import chosen_defaults
 from millstream_server.broker.monitoring.protected_topic_health import (
     missing_queue_findings,
     retained_findings,
@@ -85,8 +86,11 @@ CELERY_TOPICS = {
 }
 
 
-def commands(image, *queues):
-    found = unprotected_findings(image, pb.ListQueuesResponse(queues=queues), {}, visible)
+CHOSEN = chosen_defaults(DAY_MS, [DAY_MS])
+
+
+def commands(image, *queues, defaults=CHOSEN):
+    found = unprotected_findings(image, pb.ListQueuesResponse(queues=queues), defaults, visible)
     return [one.text.partition("alter-config ")[2] for one in found]
 
 
@@ -97,6 +101,13 @@ def test_the_unprotected_dead_letter_topic_of_protected_jobs_gets_its_command():
     assert commands(image, pb.Queue(group_id="senders", dead_letter_topics=routes)) == [
         "old --set retention.dead.letter.queues=audit,senders`"
     ]
+
+
+def test_waiting_dead_letters_need_the_setting_only_under_a_chosen_retention():
+    image = image_with({"failed": {}})
+    queue = pb.Queue(group_id="senders", dead_letter_backlogs=[{"topic": "failed", "waiting": 1}])
+    assert commands(image, queue) == ["failed --set retention.dead.letter.queues=senders`"]
+    assert commands(image, queue, defaults={}) == []
 
 
 def test_each_topic_of_celery_without_protection_gets_its_command():
@@ -115,7 +126,7 @@ def test_hidden_queues_and_topics_are_not_named(name):
     image = image_with({**CELERY_TOPICS, "jobs": {"retention.queues": "gone"}})
     listing, topics = backlog("jobs")
     found = [
-        *unprotected_findings(image, listing, {}, hidden),
+        *unprotected_findings(image, listing, CHOSEN, hidden),
         *missing_queue_findings(image, listing, hidden),
         *retained_findings(listing, topics, {2: 1}, hidden),
     ]

@@ -5,12 +5,23 @@ import pytest
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.default_protection import with_registrations
+from millstream_protocol.v1.usage_service_pb2 import (
+    GetBrokerUsageResponse,
+    GetExpiredRecordsResponse,
+)
+from millstream_server.broker.monitoring.dead_letter_health import (
+    aging_limits,
+    dead_letter_findings,
+    exposed_backlogs,
+)
 from millstream_server.broker.monitoring.queue_health import (
     TopicFacts,
     limiting_brokers,
     queue_findings,
 )
 from millstream_server.cluster.health_rules import Severity
+from tests.fakes.cluster import FakeMetadata
 
 HOUR_MS = 3_600_000
 FOUR_HOURS = {"retention.ms": str(4 * HOUR_MS)}
@@ -23,9 +34,9 @@ def usage_of(name="jobs", size_bytes=1_000_000):
     return monitoring_pb.TopicUsage(name=name, partitions=[log])
 
 
-def findings(configs, partition, *, limiting=(), visible=True, count=1):
+def findings(configs, partition, *, limiting=(), filling=(), visible=True, count=1):
     queue = pb.Queue(group_id="senders", partitions=[{"topic": "jobs", "depth": 1, **partition}])
-    facts = TopicFacts(topic_config.settings(configs, {}), usage_of(), limiting)
+    facts = TopicFacts(topic_config.settings(configs, {}), usage_of(), limiting, (), filling)
     listing = pb.ListQueuesResponse(queues=[queue] * count)
     return queue_findings(listing, {"jobs": facts}, lambda _group, _topic: visible)
 
@@ -122,3 +133,42 @@ def test_an_incomplete_list_is_noted():
     listing = pb.ListQueuesResponse(problems=["coordinator 1 is down"])
     (finding,) = queue_findings(listing, {}, lambda _group, _topic: True)
     assert (finding.code, finding.severity) == ("QUEUES_NOT_CHECKED", Severity.OK)
+
+
+REGISTERED = with_registrations({}, ["senders"], ())
+OLD = {"oldest_age_ms": 1_000 * HOUR_MS, "last_delay_ms": 1_000 * HOUR_MS}
+
+
+def test_the_default_retention_endangers_an_old_job_only_on_a_filling_disk():
+    assert findings(REGISTERED, OLD) == []
+    assert findings(REGISTERED, {"oldest_age_ms": HOUR_MS}, filling=[2]) == []
+    (finding,) = findings(REGISTERED, OLD, filling=[2])
+    assert (finding.code, finding.severity) == (NEAR, Severity.WARNING)
+    assert "retention of 7d applies once the disk of broker 2 is 90% full" in finding.text
+
+
+def test_the_limits_on_the_size_endanger_a_registered_queue():
+    assert findings(REGISTERED | {"retention.bytes": "1000000"}, {"start_offset": 120})
+    assert findings(REGISTERED, {"start_offset": 110}, limiting=[2])
+
+
+@pytest.mark.parametrize(
+    ("free_bytes", "waiting", "old_count", "is_named"),
+    [(25, 1, 1, True), (26, 1, 1, False), (25, 0, 1, False), (25, 1, 0, False)],
+)
+def test_old_dead_letters_on_a_filling_disk_are_named(free_bytes, waiting, old_count, is_named):
+    metadata = FakeMetadata()
+    metadata.create_topic("failed", [2], REGISTERED)
+    backlog = {"topic": "failed", "waiting": waiting}
+    queue = pb.Queue(group_id="senders", dead_letter_backlogs=[backlog])
+    disk = GetBrokerUsageResponse(usage={"disk_total_bytes": 100, "disk_free_bytes": free_bytes})
+    listing = pb.ListQueuesResponse(queues=[queue])
+    backlogs = list(exposed_backlogs(metadata.image, listing, {}, {2: disk}))
+    aging = GetExpiredRecordsResponse(
+        partitions=[
+            {"topic_id": limits.topic_id, "record_count": old_count}
+            for limits in aging_limits(backlogs)
+        ]
+    )
+    found = dead_letter_findings(backlogs, [aging], lambda _group, _topic: True)
+    assert ["`senders` on `failed` has 1 waiting" in one.text for one in found] == [True] * is_named

@@ -46,8 +46,8 @@ export type ConfigureQueueRequest = Message<"millstream.v1.ConfigureQueueRequest
   unset: string[];
 
   /**
-   * The dead-letter topic for each topic of the queue, which is created if necessary. An empty name removes it. Without a
-   * dead-letter topic, a record is discarded after its last delivery.
+   * The dead-letter topic for each topic of the queue, which is created if necessary. With an empty name, a record is discarded
+   * after its last delivery. The default is `TOPIC.failed`, which is set by the first worker that may write to it.
    *
    * @generated from field: map<string, string> dead_letter_topics = 4;
    */
@@ -250,7 +250,7 @@ export type ReceiveRequest = Message<"millstream.v1.ReceiveRequest"> & {
   topics: string[];
 
   /**
-   * Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's defaults.
+   * Replaces `topics` for a member that has joined with Kafka's ShareGroupHeartbeat. A new queue then has Kafka's isolation level.
    *
    * @generated from field: repeated millstream.v1.QueuePartitionId partitions = 5;
    */

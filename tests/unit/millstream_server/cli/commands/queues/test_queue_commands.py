@@ -222,14 +222,14 @@ def test_alter_changes_settings_and_dead_letter_topics(operator):
 
 
 def test_a_new_queue_does_not_show_the_defaults_that_its_first_worker_replaces(operator):
-    out, err = operator.run("queue alter NAME --set share.isolation.level=read_uncommitted")
-    assert "share.isolation.level" in out
-    assert "share.auto.offset.reset" not in out + operator.run("queue describe NAME --settings")[0]
-    assert "the first worker decides share.auto.offset.reset:" in err
+    out, err = operator.run("queue alter NAME --set share.delivery.count.limit=5")
+    assert "earliest" in out
+    assert "share.isolation.level" not in out + operator.run("queue describe NAME --settings")[0]
+    assert "the first worker decides share.isolation.level:" in err
     operator.send("a")
     operator.fail(1)
     out, err = operator.run("queue describe NAME --settings")
-    assert "earliest" in out
+    assert "read_committed" in out
     assert "first worker" not in err
 
 

@@ -1,0 +1,120 @@
+"""With the default settings, a job is run, or stays as a dead letter, however long that takes."""
+
+from contextlib import closing
+from datetime import timedelta
+
+import pytest
+
+from millstream import OffsetSpec, Producer, QueueConsumer
+from millstream.testing import Cluster
+from tests.cluster.queue_member import REJECT, RELEASE, QueueMember
+from tests.cluster.restored import command
+from tests.kafka.native import Native
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+WEEK_MS = 7 * 86_400_000
+
+
+def send(native, topic, *values, **options):
+    with Producer(bootstrap_servers=native.bootstrap) as producer:
+        for value in values:
+            producer.send(topic, value, **options)
+
+
+def start_of(native, topic):
+    return native.offset(topic, OffsetSpec.earliest())
+
+
+def with_waiting_job(native, **configs):
+    """Return a new topic with a waiting job, and a job that a generated client has rejected."""
+    topic = native.topic(configs=configs)
+    send(native, topic, "bad")
+    with QueueMember(native.bootstrap, topic) as member:
+        member.take(1)
+        member.settle(REJECT, [0], error="no such address")
+        wait_until(lambda: member.state().dead_letters)
+        member.leave()
+    send(native, topic, "waiting")
+    return topic
+
+
+def pass_eight_days(cluster, native):
+    """Return once retention has deleted a record that is newer than all others."""
+    control = native.topic()
+    send(native, control, "event")
+    cluster.advance(timedelta(days=8))
+    wait_until(lambda: start_of(native, control) == 1)
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(group_stuck_timeout_ms=5_000) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def native(cluster):
+    with closing(Native(cluster.bootstrap_servers, cluster.kafka_bootstrap)) as native:
+        yield native
+
+
+def test_jobs_and_dead_letters_outlive_only_the_default_retention(cluster, native):
+    kept, deleted = with_waiting_job(native), with_waiting_job(native)
+    chosen = with_waiting_job(native, **{"retention.ms": str(WEEK_MS)})
+    pass_eight_days(cluster, native)
+    wait_until(lambda: start_of(native, chosen) == 2)
+    assert "no such address" in command(native.bootstrap, "queue", "dead-letters", kept)
+    [ended] = native.admin.preview_retention(kept, {"retention.ms": str(WEEK_MS)}).topics
+    assert ended.record_count == 2
+    with QueueConsumer(kept, group=kept, bootstrap_servers=native.bootstrap) as queue:
+        (job,) = queue.receive()
+        assert job.value == b"waiting"
+        job.accept()
+    wait_until(lambda: start_of(native, kept) == 2)
+
+    assert start_of(native, f"{kept}.failed") == start_of(native, deleted) == 0
+    command(native.bootstrap, "queue", "retry", kept, "--discard", "--yes")
+    native.admin.delete_queue(deleted)
+    wait_until(lambda: start_of(native, f"{kept}.failed") == 1)
+    wait_until(lambda: (start_of(native, deleted), start_of(native, f"{deleted}.failed")) == (2, 1))
+
+
+def test_a_job_and_a_retry_may_be_delayed_beyond_the_default_retention(native):
+    topic = with_waiting_job(native)
+    send(native, topic, "later", delay="30d")
+    with QueueMember(native.bootstrap, topic) as member:
+        member.take(1)
+        member.settle(RELEASE, [1], delay_ms=2 * WEEK_MS)
+        wait_until(lambda: member.poll() or member.state().delayed == 2)
+        assert member.state().dead_letters == 1
+
+
+def test_a_retention_that_the_brokers_set_deletes_unfinished_jobs():
+    with (
+        Cluster(log_retention_ms=WEEK_MS) as cluster,
+        closing(Native(cluster.bootstrap_servers, cluster.kafka_bootstrap)) as native,
+    ):
+        topic = with_waiting_job(native)
+        pass_eight_days(cluster, native)
+        wait_until(lambda: start_of(native, topic) == 2)
+
+
+def test_a_job_is_accepted_only_after_the_records_that_its_handler_has_sent(native):
+    topic, small = native.topic(), native.topic(configs={"max.message.bytes": "10"})
+    send(native, topic, "fits", "is far too long")
+    servers = {"bootstrap_servers": native.bootstrap}
+    with (
+        Producer(linger_ms=50, **servers) as producer,
+        QueueConsumer(topic, group=topic, max_attempts=1, **servers) as queue,
+    ):
+
+        def forward(job):
+            producer.send(small, job.value)
+            if job.offset == 1:
+                queue.stop()
+
+        queue.process(forward)
+    assert [record.value for record in native.consume(small)] == [b"fits"]
+    wait_until(lambda: native.admin.describe_queue(topic).dead_letters_waiting == 1)
