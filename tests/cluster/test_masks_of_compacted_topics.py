@@ -105,3 +105,33 @@ def test_an_older_mask_reaches_compacted_topics_after_its_confirmation(start, ru
         assert stored(address, "later.state") == b"MASKED-later"
         assert "confirm" not in run(address, "health")[1] + run(address, "policy list")[1]
         assert "nothing to confirm" in run(address, "policy confirm")[1]
+
+
+def test_compacting_a_topic_with_rewritten_keys_needs_a_confirmation(start, run):
+    address = start()
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("shop.cards", 1), NewTopic("shop.customers", 1)])
+        admin.create_policy(CARDS)
+    stored(address, "shop.cards", b'{"key": "other"}', key=b"card:" + CARD)
+    stored(address, "shop.customers", b'{"card": "%s"}' % CARD)
+    command = "topic alter-config {} --set cleanup.policy=compact"
+    code, printed = run(address, command.format("shop.cards"))
+    assert code != 0
+    assert "rewritten the keys of 1 record" in printed
+    assert run(address, command.format("shop.customers"))[0] == 0
+
+
+def test_the_printed_erase_command_omits_compacted_topics(start, run):
+    address = start()
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("state", 1, configs=COMPACT), NewTopic("orders", 1)])
+    stored(address, "state")
+    printed = run(address, "policy create cards state,orders --mask card-number")[1]
+    assert "of the compacted topic state, send each key again" in printed
+    assert "millstream erase" not in printed
+    stored(address, "orders", b"bo@shop.org")
+    stored(address, "state", b"bo@shop.org")
+    assert (
+        "millstream erase orders "
+        in run(address, "policy test emails state,orders --mask email")[1]
+    )

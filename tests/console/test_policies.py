@@ -210,4 +210,4 @@ def test_the_servers_risks_are_shown_for_stored_and_edited_policies(page, cluste
     field(dialog, "ip-address").check()
     field(dialog, "email").uncheck()
     expect(dialog).to_contain_text(re.compile("no longer mask: email.*break the parser tills"))
-    submit(dialog, "Save the policy")
+    submit(dialog, "Save the policy", confirm="buyers")

@@ -1,10 +1,11 @@
 """Describes the risks of a policy, so that every client shows the same ones. No I/O.
 
-Clients ask for a confirmation of ``TestPolicyResponse.risks``, which fails without a terminal. The
-risks of a mask are therefore ``warnings``, which clients show without asking.
+Clients ask for a confirmation of ``TestPolicyResponse.risks``, which fails without a terminal. A
+mask has such a risk only if an edit stops masking something. Its other risks are ``warnings``,
+which clients show without asking.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from millstream.shared.query_quotes import query_hint
 from millstream.shared.wording import counted
@@ -96,11 +97,20 @@ def passing_risk(record_count: int) -> str:
     )
 
 
-def definition_warnings(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:
-    """Yield the warnings that need no lines. A user may expect that an edit adds to a mask."""
+def unmasking_risks(
+    policy: pb.Policy, replaced: pb.Policy, left_topics: Sequence[str]
+) -> Iterator[str]:
+    """Yield the phrases of ``TestPolicyResponse.risks`` for an edit, which a user may expect to add
+    to a mask. ``left_topics`` are those that only the replaced definition selects."""
     kept = _normalized_values(policy.mask)
     if lost := [value for value in _normalized_values(replaced.mask) if value not in kept]:
-        yield f"The policy {as_code(policy.name)} will no longer mask: {listed_as_code(lost)}."
+        yield f"will no longer mask: {listed_as_code(lost)}"
+    if left_topics and replaced.HasField("mask"):
+        yield f"will no longer mask these topics: {listed_as_code(left_topics)}"
+
+
+def definition_warnings(policy: pb.Policy) -> Iterator[str]:
+    """Yield the warnings that need no lines."""
     yield from condition_warnings(policy)
     if has_trace_id_terms(condition_of(policy)):
         yield f"The policy {as_code(policy.name)} {LITERAL_ID_WARNING}."

@@ -1016,8 +1016,8 @@ type TestPolicyResponse struct {
 	Failures []*SearchFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"`
 	// The counts of each topic that has tested lines, sorted by name. Empty for the lines of the request.
 	Topics []*PolicyTopicCounts `protobuf:"bytes,7,rep,name=topics,proto3" json:"topics,omitempty"`
-	// The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
-	// of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
+	// The reasons to ask a user before storing the policy. Each continues the words "The policy", such as "would drop most lines of
+	// logs.shop: 3 of 4" or "will no longer mask: email". For the lines of the request, the share of dropped lines is no reason.
 	Risks []string `protobuf:"bytes,8,rep,name=risks,proto3" json:"risks,omitempty"`
 	// The number of affected lines in which a mask matches a binary part or a compacted topic's key, so that it would reject or pass them.
 	// Of stored lines, only the newest are examined, so there may be more. A warning reports them too.

@@ -578,8 +578,8 @@ class TestPolicyResponse(_message.Message):
 
     @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
-        of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
+        """The reasons to ask a user before storing the policy. Each continues the words "The policy", such as "would drop most lines of
+        logs.shop: 3 of 4" or "will no longer mask: email". For the lines of the request, the share of dropped lines is no reason.
         """
 
     def __init__(

@@ -27,8 +27,9 @@ export function usePreview(policy: Policy, isStored: boolean) {
 
   /** Returns the reasons why the user must confirm the policy. Each continues "This policy". */
   function risks(): string[] {
-    if (action.case === "mask" || isPending) return [];
+    if (isPending) return [];
     if (query.data) return query.data.result.risks;
+    if (action.case === "mask") return [];
     if (query.error && failureOf(query.error).reason === "INVALID_REQUEST") return [];
     return ["could not be tested on all lines"];
   }

@@ -1,6 +1,7 @@
 """Describes the effects of new settings: deleted records, unsealed records and keys that move."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from millstream.shared.wording import counted, format_size
@@ -11,6 +12,8 @@ if TYPE_CHECKING:
 
 #: The amount if a lower retention deletes no record at once.
 NOTHING = "nothing (all records are still within the new limit)"
+_MASKED_KEYS = "key=*MASKED-*"
+_COUNT_S = 10.0
 _RETENTION_KEYS = frozenset(
     {"cleanup.policy", "remote.storage.enable", "retention.bytes", "retention.ms"}
 )
@@ -29,16 +32,19 @@ class Effects(NamedTuple):
     unsealing: str = ""
     missing_units: str = ""
     moved_keys: str = ""
+    merged_keys: str = ""
 
 
 def effects_of(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> Effects:
     """Estimate the effects of a valid change of a topic's settings."""
     amount = _amount_to_delete(admin, topic, changes)
+    compacts = _starts_compaction(admin, topic, changes)
     return Effects(
         amount,
-        _unsealing(admin, topic, changes),
+        _unsealing(admin, topic, changes) if compacts else "",
         _missing_units(changes) if amount else "",
         _moved_keys(admin, topic, changes),
+        _merged_keys(admin, topic) if compacts else "",
     )
 
 
@@ -74,15 +80,37 @@ def _missing_units(changes: Mapping[str, str | None]) -> str:
     return "; ".join(doubts)
 
 
+def _starts_compaction(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> bool:
+    if "compact" not in (changes.get("cleanup.policy") or ""):
+        return False
+    (info,) = admin.describe_topics([topic])
+    return "compact" not in info.configs.get("cleanup.policy", "")
+
+
+def _merged_keys(admin: "Admin", topic: str) -> str:
+    """Describe the records whose different keys a mask may have replaced with the same text."""
+    from millstream import MillstreamError, Policy
+
+    loss = "and compaction keeps only the last record of those that now have the same key"
+    # The preview of a drop counts the stored records that match its condition.
+    counting = Policy("", topic, where=_MASKED_KEYS, drop=True)
+    with suppress(MillstreamError):
+        trial = admin.test_policy(counting, timeout=_COUNT_S)
+        if trial.affected_lines:
+            records = counted(trial.affected_lines, "record")
+            return f"a mask has rewritten the keys of {records}, {loss}"
+        if trial.is_complete:
+            return ""
+    with suppress(MillstreamError):
+        if not any(info.policy.masks for info in admin.list_policies()):
+            return ""
+    return f"a mask may have rewritten keys (they could not be counted), {loss}"
+
+
 def _unsealing(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
     from millstream import MillstreamError
 
     policy = changes.get("cleanup.policy") or ""
-    if "compact" not in policy:
-        return ""
-    (info,) = admin.describe_topics([topic])
-    if "compact" in info.configs.get("cleanup.policy", ""):
-        return ""
     unknown = "any sealed records, which grow to their uncompressed size"
     try:
         (usage,) = admin.describe_topic_usage([topic]).topics

@@ -14,7 +14,7 @@ from millstream.record.schema_ids import (
     VALUE_SCHEMA_HEADER,
     has_prefix,
 )
-from millstream_server.logs.masking.binary_formats import strings_in
+from millstream_server.logs.masking.binary_formats import may_be_pickle, strings_in
 
 KEY_SCHEMA_NAME = KEY_SCHEMA_HEADER.encode()
 VALUE_SCHEMA_NAME = VALUE_SCHEMA_HEADER.encode()
@@ -31,7 +31,9 @@ TEXT_RUN = re.compile(
 _LEADING_CONTROLS = frozenset(bytes([byte]) for byte in range(0x80, 0xA0))
 # These begin text, but also Protobuf's first field, a map of CBOR, or a string of MessagePack.
 _FORMAT_STARTS = frozenset(bytes([byte]) for byte in (0x0A, *range(0xA0, 0xC0), 0xD9))
-_BINARY_STARTS = _LEADING_CONTROLS | _FORMAT_STARTS
+# These begin many lines, but also a pickle of protocol 0.
+_PICKLE_STARTS = frozenset((b"(", b"c"))
+_BINARY_STARTS = _LEADING_CONTROLS | _FORMAT_STARTS | _PICKLE_STARTS
 # Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
 # has the id 0), text after one or two stray zeros, and big-endian UTF-16.
 _TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
@@ -55,7 +57,7 @@ def is_binary(data: bytes, *, is_log_topic: bool) -> bool:
     """True if the bytes alone show that they are binary. In a log topic, only a schema's prefix
     counts. Most bytes above 127 may be text in some encoding."""
     if not is_log_topic:
-        return has_controls(data) or (data[:1] in _FORMAT_STARTS and strings_in(data) is not None)
+        return has_controls(data) or _has_format(data)
     return has_prefix(data) and not _is_text_after_zeros(data)
 
 
@@ -78,7 +80,9 @@ def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
 def has_binary(parts: Sequence[bytes]) -> bool:
     """True if the bytes of any part show that it is binary outside of log topics."""
     return _has_control_bytes(b"".join(parts)) or any(
-        is_binary(part, is_log_topic=False) for part in parts if part[:1] in _BINARY_STARTS
+        part[:1] in _LEADING_CONTROLS or _has_format(part)
+        for part in parts
+        if part[:1] in _BINARY_STARTS
     )
 
 
@@ -90,6 +94,14 @@ def has_controls(data: bytes) -> bool:
 def header_part(name: bytes) -> str:
     """Return the words for a header in an error. They omit a name that could be a secret."""
     return f"header {name.decode()}" if _PLAIN_NAME.fullmatch(name) else "header"
+
+
+def _has_format(data: bytes) -> bool:
+    """True if data without control bytes has a known format."""
+    start = data[:1]
+    if start in _PICKLE_STARTS:
+        return may_be_pickle(data) and strings_in(data) is not None
+    return start in _FORMAT_STARTS and strings_in(data) is not None
 
 
 def _has_control_bytes(data: bytes) -> bool:

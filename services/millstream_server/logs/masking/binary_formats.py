@@ -1,11 +1,15 @@
-"""Finds the strings in MessagePack, CBOR and Protobuf, which need no schema for that. No I/O.
+"""Finds the strings in MessagePack, CBOR, Protobuf and pickles, without a schema. No I/O.
 
-Data has one of these formats only if it is exactly one valid item or message.
+Data has one of these formats only if it is exactly one valid item or message, or a sequence of
+maps. Its size may precede it.
 """
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
+from pickletools import genops
 
 from millstream.shared.varints import read_varint
 from millstream_server.logs.masking.expressions import Span
@@ -30,6 +34,19 @@ _FIXED_SIZES = {1: 8, 5: 4}
 # its tags, lengths and numbers. A tab or a line break counts 1, and any other control byte 2.
 _EVIDENCE = bytes(1 if byte in b"\t\n\r" else 2 * (byte < 0x20) for byte in range(256))
 _EVIDENCE_MIN = 3
+_PACKED_MAPS = frozenset((*range(0x80, 0x90), 0xDE, 0xDF))
+_CBOR_MAPS = range(0xA0, 0xC0)
+# A protocol's number, or the first container or class of protocol 0, which has no control bytes.
+_PICKLE_START = re.compile(rb"\x80[\2-\5]|\(+[dl]p\d\n|c[\w.]++\n\w++\np\d\n")
+# For each kind of argument that is a string, the number of bytes before and after its content.
+_PICKLED_STRINGS = {"unicodestringnl": (1, 1), "stringnl": (2, 2)} | {
+    f"{kind}{size}": (1 + size, 0)
+    for kind in ("string", "unicodestring", "bytes", "bytearray")
+    for size in (1, 4, 8)
+}
+_SIZE_BYTES = 4
+
+_Reader = Callable[[bytes, int], tuple[list[Span], int]]
 
 
 def strings_in(data: bytes, *, is_nested: bool = False) -> list[Span] | None:
@@ -37,21 +54,61 @@ def strings_in(data: bytes, *, is_nested: bool = False) -> list[Span] | None:
     of the formats. A nested message of Protobuf counts as one string. ``is_nested`` is True for
     the content of such a string."""
     is_utf_8 = _is_utf_8(data)
-    readers: list[Callable[[bytes], tuple[list[Span], int]]] = []
-    if not is_utf_8 and data[0] >= 0x80:
-        readers += _in_messagepack, _in_cbor
-    readers.append(partial(_in_protobuf, is_likely=is_nested or not is_utf_8))
-    for read in readers:
-        with suppress(ValueError, IndexError):
-            strings, end = read(data)
-            if end == len(data):
-                return strings
+    for start in _starts(data):
+        readers: list[_Reader] = [_in_pickle] if _PICKLE_START.match(data, start) else []
+        if not is_utf_8 and data[start] >= 0x80:
+            readers.append(partial(_in_sequence, _in_messagepack, _PACKED_MAPS))
+            readers.append(partial(_in_sequence, _in_cbor, _CBOR_MAPS))
+        readers.append(partial(_in_protobuf, is_likely=is_nested or not is_utf_8))
+        for read in readers:
+            with suppress(ValueError, IndexError):
+                strings, end = read(data, start)
+                if end == len(data):
+                    return strings
     return None
 
 
-def _in_messagepack(data: bytes) -> tuple[list[Span], int]:
+def may_be_pickle(data: bytes) -> bool:
+    """True if data begins like a pickle. This is much faster than ``strings_in``."""
+    return _PICKLE_START.match(data) is not None
+
+
+def _starts(data: bytes) -> Iterator[int]:
+    """Yield 0, and the position after a size of the remaining data, as in a frame of gRPC."""
+    yield 0
+    for start in (_SIZE_BYTES, _SIZE_BYTES + 1):
+        if 0 < len(data) - start == int.from_bytes(data[start - _SIZE_BYTES : start]):
+            yield start
+    with suppress(ValueError, IndexError):
+        size, start = read_varint(data, 0, len(data))
+        if 0 < size == len(data) - start:
+            yield start
+
+
+def _in_sequence(
+    read: _Reader, maps: Container[int], data: bytes, start: int
+) -> tuple[list[Span], int]:
+    """Read one item, or as many maps as follow each other."""
+    strings, at = read(data, start)
+    while data[start] in maps and at < len(data) and data[at] in maps:
+        further, at = read(data, at)
+        strings += further
+    return strings, at
+
+
+def _in_pickle(data: bytes, start: int) -> tuple[list[Span], int]:
+    """Only lists the operations, and runs none."""
+    operations = [(code.arg, start + (at or 0)) for code, _, at in genops(data[start:])]
     strings = []
-    at = 0
+    for (argument, first), (_, last) in pairwise(operations):
+        if argument and (around := _PICKLED_STRINGS.get(argument.name)):
+            strings.append((first + around[0], last - around[1]))
+    return strings, operations[-1][1] + 1
+
+
+def _in_messagepack(data: bytes, at: int) -> tuple[list[Span], int]:
+    strings = []
+    is_string = data[at] in _PACKED_STRINGS
     pending_count = 1
     while pending_count:
         kind = data[at]
@@ -73,15 +130,14 @@ def _in_messagepack(data: bytes) -> tuple[list[Span], int]:
             raise ValueError("this type is never used")
         else:
             at += _PACKED_SIZES.get(kind, 0)
-    if data[0] in _PACKED_STRINGS and not _is_utf_8(data[strings[0][0] :]):
+    if is_string and not _is_utf_8(data[strings[0][0] :]):
         raise ValueError("this is text in another encoding")
     return strings, at
 
 
-def _in_cbor(data: bytes) -> tuple[list[Span], int]:
+def _in_cbor(data: bytes, at: int) -> tuple[list[Span], int]:
     """Follows RFC 8949, section 3."""
     strings = []
-    at = 0
     # The number of missing items at each level. A negative one waits for a break.
     levels = [1]
     while levels:
@@ -108,9 +164,9 @@ def _in_cbor(data: bytes) -> tuple[list[Span], int]:
     return strings, at
 
 
-def _in_protobuf(data: bytes, *, is_likely: bool) -> tuple[list[Span], int]:
+def _in_protobuf(data: bytes, at: int, *, is_likely: bool) -> tuple[list[Span], int]:
     strings = []
-    at = field_count = evidence = 0
+    field_count = evidence = 0
     while at < len(data):
         start = at
         tag, at = read_varint(data, at, len(data))

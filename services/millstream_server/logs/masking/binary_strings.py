@@ -173,7 +173,7 @@ def _strings_at(data: bytes, run: Span, hits: list[Span]) -> Iterator[Span]:
 
 def _framed_strings(data: bytes, run: Span) -> Iterator[Span]:
     """Yield the possible strings at the start of a run or after a byte that is rare in text, and
-    further strings of Avro if they fill the rest of the run."""
+    further strings of Avro if they fill the rest of the run, but for one small number."""
     first, last = run
     starts = [*range(first, min(first + _TAG_AND_LENGTH_BYTES + 1, last))]
     starts += (rare.end() for rare in _RARE_IN_TEXT.finditer(data, starts[-1], last))
@@ -183,9 +183,9 @@ def _framed_strings(data: bytes, run: Span) -> Iterator[Span]:
                 continue
             yield start, end
             further: list[Span] = []
-            while start <= first + 1 and end < last and not data[end] % 2:
+            while start <= first + 1 and end < last - 1 and not data[end] % 2:
                 further.append((end + 1, end := end + 1 + data[end] // 2))
-            if further and end == last:
+            if further and last - 1 <= end <= last:
                 yield from further
                 return
 

@@ -31,11 +31,17 @@ from millstream_server.policies.definitions import condition_of, mentions_for, q
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
-from millstream_server.policies.risks import definition_warnings, error_risk, risks_of
+from millstream_server.policies.risks import (
+    definition_warnings,
+    error_risk,
+    risks_of,
+    unmasking_risks,
+)
 from millstream_server.policies.topics import (
     compacted_topics_of,
     is_compacted,
     names_compacted,
+    names_topic_of,
     removes_lines,
 )
 from millstream_server.policies.unconfirmed import new_record
@@ -102,7 +108,7 @@ class PolicyPreviews:
             )
             if not removes_lines(policy):
                 await self._add_parser_warnings(response, record, request, caller)
-        response.risks.extend(risks_of(policy, response))
+        response.risks.extend([*self._edit_risks(policy, caller), *risks_of(policy, response)])
         return response
 
     async def on_given_lines(
@@ -129,6 +135,7 @@ class PolicyPreviews:
                     warnings.append(preview_warning(record.policy, counts, is_exact=True))
                 warnings += await self._parser_checks(record, caller).on_given_lines(records)
         examples = _examples(record.policy, "", records, stored)
+        risks = self._edit_risks(record.policy, caller)
         return pb.TestPolicyResponse(
             tested_lines=len(records),
             affected_lines=len(examples) + binary_count,
@@ -136,20 +143,31 @@ class PolicyPreviews:
             examples=examples[:_EXAMPLES_MAX],
             query=query_of(record.policy),
             warnings=warnings,
-            risks=[error_risk(error_count)] if error_count else [],
+            risks=[*risks, error_risk(error_count)] if error_count else risks,
         )
 
+    def _edit_risks(self, policy: pb.Policy, caller: Caller) -> list[str]:
+        image = self._plane.image
+        old = image.catalog.policies.get(policy.name)
+        if not old or not TopicItemPermissions(self._store, caller).visible_entries(old.policy):
+            return []
+        left_topics = sorted(
+            topic.name
+            for topic in image.topics.values()
+            if names_topic_of(old.policy, topic, self._log_topics)
+            and not names_topic_of(policy, topic, self._log_topics)
+            and caller.access.permits(TOPIC, topic.name, Operation.DESCRIBE)
+        )
+        return list(unmasking_risks(policy, old.policy, left_topics))
+
     def _definition_warnings(self, policy: pb.Policy, caller: Caller) -> list[str]:
-        old = self._plane.image.catalog.policies.get(policy.name)
-        permissions = TopicItemPermissions(self._store, caller)
-        replaced = old.policy if old and permissions.visible_entries(old.policy) else pb.Policy()
         image = self._plane.image
         compacted = [
             name
             for name in compacted_topics_of(policy, image, self._log_topics)
             if caller.access.permits(TOPIC, name, Operation.DESCRIBE)
         ]
-        return [*definition_warnings(policy, replaced), *preview_warnings(policy, compacted, image)]
+        return [*definition_warnings(policy), *preview_warnings(policy, compacted, image)]
 
     def _search_mode_warnings(
         self, policy: pb.Policy, counts: Iterable[pb.PolicyTopicCounts]

@@ -90,7 +90,20 @@ def nested(members):
     return msgpack.encode({"body": msgpack.encode(members)})
 
 
+def cbor_sequence(members):
+    return cbor({"n": 1}) + cbor(members)
+
+
+def delimited(members):
+    return encode_varint(len(message := protobuf_map(members))) + message
+
+
+def text_pickle(members):
+    return pickle.dumps(members, protocol=0)
+
+
 WITH_NAMES = [msgpack.encode, cbor, protobuf_map, avro_map, bson, bincode, pickle.dumps, nested]
+WITH_NAMES += [cbor_sequence, delimited, text_pickle]
 
 
 def sent_and_stored(text):
@@ -124,7 +137,9 @@ def matches(query, value):
 
 
 @pytest.mark.parametrize("text", TEXTS)
-@pytest.mark.parametrize("encode", [protobuf, msgpack.encode, cbor, nested])
+@pytest.mark.parametrize(
+    "encode", [protobuf, msgpack.encode, cbor, nested, cbor_sequence, text_pickle]
+)
 def test_only_the_secret_is_overwritten_whatever_surrounds_it(encode, text):
     def record(text, other):
         return encode({"a": text, "b": other, "status": 900, "inner": {"c": text, "d": 7}})
@@ -161,6 +176,8 @@ def test_a_known_format_is_binary_without_any_control_byte(encode):
     [
         b"\nTraceback (most recent call last):",
         b"\n\tat com.example.Shop",
+        b"(dp0\nis no pickle",
+        b"cart is empty.",
         "«Bonjour»".encode("latin-1"),
         "邮箱".encode("gbk") + b"x" * 16,
         ("ل" * 67).encode(),
@@ -192,6 +209,11 @@ def test_a_message_may_have_only_a_nested_one_with_a_printable_tag_and_length():
 
     sent, stored = map(message, sent_and_stored(TEXTS[1]))
     assert fate(sent)[1] == stored
+
+
+def test_avro_may_end_with_a_number_that_reads_as_text():
+    record = b"P\x06Ann6%s\x0cBerlin*"
+    assert fate(record % b"ann.miller.shop@example.com")[1] == record % (b"*" * 27)
 
 
 def test_json_in_a_string_stays_valid():

@@ -119,10 +119,8 @@ def test_the_server_reports_unmasked_values_and_misspelled_fields(admin, address
     send(address, topic, ['{"user": {"password": "x"}}'])
     admin.create_policy(Policy("edited", topic, mask=["email", "jwt"]))
     trial = admin.test_policy(Policy("edited", topic, mask="jwt", mask_fields="pasword"))
-    assert trial.warnings == (
-        "The policy `edited` will no longer mask: `email`.",
-        "No searched line has the field `pasword`. Did you mean `password`?",
-    )
+    assert trial.risks == ("will no longer mask: `email`",)
+    assert trial.warnings == ("No searched line has the field `pasword`. Did you mean `password`?",)
 
 
 @pytest.mark.parametrize(

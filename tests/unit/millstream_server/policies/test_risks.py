@@ -5,7 +5,7 @@ import pytest
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.policies.definitions import normalized_regex, rule_of
-from millstream_server.policies.risks import definition_warnings, risks_of
+from millstream_server.policies.risks import definition_warnings, risks_of, unmasking_risks
 
 DROP = pb.Policy(where="noise", drop={})
 
@@ -59,16 +59,16 @@ def test_an_expression_loses_its_final_line_breaks_unless_it_needs_them(regex, s
 def test_a_stored_final_line_break_is_ignored_and_its_removal_is_no_loss():
     old = pb.Policy(mask={"regexes": ["a+\n"]})
     assert rule_of(PolicyRecord(policy=old)).mask.regexes == ("a+",)
-    assert list(definition_warnings(pb.Policy(mask={"regexes": ["a+"]}), old)) == []
+    assert list(unmasking_risks(pb.Policy(mask={"regexes": ["a+"]}), old, [])) == []
 
 
 def test_two_expressions_in_one_block_are_reported():
-    [warning] = definition_warnings(pb.Policy(mask={"regexes": ["a+\nb+"]}), pb.Policy())
+    [warning] = definition_warnings(pb.Policy(mask={"regexes": ["a+\nb+"]}))
     assert "several expressions as a list" in warning
 
 
 @pytest.mark.parametrize("prefix", ["@key.", "@written."])
 def test_a_masked_field_with_the_prefix_of_a_query_gets_a_warning(prefix):
     policy = pb.Policy(mask={"fields": [f"{prefix}user.pin", "pin"]})
-    [warning] = definition_warnings(policy, pb.Policy())
+    [warning] = definition_warnings(policy)
     assert warning.endswith("write `user.pin`.")

@@ -112,6 +112,6 @@ def test_an_erasure_removes_only_the_spelling_that_it_names():
 )
 def test_an_erasure_and_a_policy_warn_if_a_search_finds_further_spellings(query, count):
     of_erasure = check_request(PlanErasureRequest(query=query))
-    of_policy = list(definition_warnings(Policy(where=query), Policy()))
+    of_policy = list(definition_warnings(Policy(where=query)))
     for warnings in (of_erasure, of_policy):
         assert sum("leading zeros" in text and JAEGER not in text for text in warnings) == count

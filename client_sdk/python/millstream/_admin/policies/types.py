@@ -130,7 +130,7 @@ class PolicyTrial:
     warnings: tuple[str, ...]
     # The counts of each topic that has tested lines. Empty if lines were passed to `test_policy`.
     topics: Mapping[str, PolicyTopicCounts]
-    # The reasons to ask a user before storing a drop or a sample. Each continues the words "The
+    # The reasons to ask a user before storing the policy. Each continues the words "The
     # policy", such as "would drop most lines of logs.shop: 3 of 4".
     risks: tuple[str, ...]
     # The affected lines that a mask would reject or pass, because it matches a binary part or a

@@ -207,4 +207,4 @@ def _preview_policies(
             risky.append(policy.name)
     if changed and has_parsers:
         invocation.output.note("The previews use the stored parsers, not those of the file.")
-    return [f"policy {name}: the lines that it drops are lost" for name in risky]
+    return [f"policy {name}: {approval.CONSEQUENCE}" for name in risky]

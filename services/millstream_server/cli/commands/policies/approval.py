@@ -1,7 +1,6 @@
-"""Previews a policy before it is stored, and warns if it could remove more than intended."""
+"""Previews a policy before it is stored, and asks if it could remove more or mask less."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -15,6 +14,8 @@ from millstream_server.runtime.text.code_spans import as_code
 if TYPE_CHECKING:
     from millstream import Admin, Policy, PolicyTrial
 
+#: Why a risky policy needs a confirmation.
+CONSEQUENCE = "dropped lines are lost, and unmasked values are stored"
 _EXAMPLES_MAX = 3
 _RECENT = "1d"
 
@@ -38,17 +39,24 @@ def preview(
 
     output = invocation.output
     trial = None
+    risks: tuple[str, ...]
     try:
         trial, since = recent_trial(admin, policy, deadline_s)
         _print_trial(invocation, policy, trial, since)
         risks = trial.risks
     except MillstreamError as error:
         reports.warn(output, [f"The policy cannot be previewed: {error.message}."])
-        if action == "updated" or policy.masks:
-            # A test of a given line finds the warnings about the definition without searching.
-            with suppress(MillstreamError):
-                reports.warn(output, admin.test_policy(policy, lines=[""]).warnings)
         risks = () if policy.masks else ("could not be tested on all lines",)
+        if action == "updated" or policy.masks:
+            # A test of a given line finds the problems of the definition without searching.
+            try:
+                definition = admin.test_policy(policy, lines=[""])
+            except MillstreamError:
+                if action == "updated":
+                    risks += ("could not be compared with its stored definition",)
+            else:
+                reports.warn(output, definition.warnings)
+                risks += definition.risks
     reports.warn(output, (f"The policy {as_code(policy.name)} {risk}." for risk in risks))
     return Preview(trial, bool(risks))
 
@@ -68,7 +76,7 @@ def confirm(invocation: Invocation, names: Sequence[str]) -> None:
     """Ask whether to store the risky policies with these names. Raises CommandError."""
     if names and not invocation.dry_run:
         noun = plural(len(names), "policy", "policies")
-        invocation.confirm(f"Dropped lines are lost. Apply the {noun} {', '.join(names)}?")
+        invocation.confirm(f"{CONSEQUENCE.capitalize()}. Apply the {noun} {', '.join(names)}?")
 
 
 def _print_trial(

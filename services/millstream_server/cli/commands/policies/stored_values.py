@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from millstream.shared.wording import counted
+from millstream.shared.wording import counted, plural
 from millstream_server.cli.commands.policies import reports
 from millstream_server.cli.commands.policies.time_limits import PREVIEW_S, limit_s
 from millstream_server.cli.invocation.invocation import Invocation, properties_of
@@ -34,7 +34,7 @@ def report_stored_values(
         )
         reports.warn(output, [warning])
         query = preview.query if preview else _query_of(admin, policy)
-        command = note_erase_command(invocation, policy, query) if query else None
+        command = note_erase_command(invocation, admin, policy, query) if query else None
         return {"unmaskedLines": None, "eraseCommand": command}
     shown = preview.warnings if preview else ()
     reports.warn(output, (warning for warning in trial.warnings if warning not in shown))
@@ -43,7 +43,7 @@ def report_stored_values(
         at_least = "" if trial.is_complete else "at least "
         lines = counted(trial.affected_lines, "stored line")
         output.note(f"Such values remain in {at_least}{lines}.")
-        command = note_erase_command(invocation, policy, trial.query)
+        command = note_erase_command(invocation, admin, policy, trial.query, trial)
     elif trial.tested_lines and trial.is_complete:
         output.note(f"No such values were found in {counted(trial.tested_lines, 'stored line')}.")
     return {
@@ -53,16 +53,43 @@ def report_stored_values(
 
 
 def note_erase_command(
-    invocation: Invocation, policy: "Policy", query: str, time_options: Sequence[str] = ()
-) -> str:
-    """Print and return the command that erases the lines of a query from a policy's topics."""
-    words = ["millstream", "erase", ",".join(policy.topics), query, *time_options]
+    invocation: Invocation,
+    admin: "Admin",
+    policy: "Policy",
+    query: str,
+    trial: "PolicyTrial | None" = None,
+    time_options: Sequence[str] = (),
+) -> str | None:
+    """Print and return the command that erases the lines of a query from a policy's topics. An
+    erasure rejects compacted topics, so these get advice instead."""
+    compacted = _compacted_topics(admin)
+    entries = [entry for entry in policy.topics if entry not in compacted]
+    matched = set(policy.topics)
+    if trial and trial.is_complete:
+        matched = {name for name, counts in trial.topics.items() if counts.selected_lines}
+    if names := sorted(matched & compacted):
+        invocation.output.note(
+            f"To remove those of the compacted {plural(len(names), 'topic')} {', '.join(names)}, "
+            "send each key again, or a tombstone for it. Compaction then removes the older values."
+        )
+    if matched <= compacted:
+        return None
+    words = ["millstream", "erase", ",".join(entries), query, *time_options]
     # A pasted command must not erase the lines of another cluster.
     if invocation.bootstrap_servers != properties_of({}, os.environ)[BOOTSTRAP]:
         words += ["-b", invocation.bootstrap_servers]
     command = shlex.join(words)
     invocation.output.note(f"To erase those lines for good, run:\n  {command}")
     return command
+
+
+def _compacted_topics(admin: "Admin") -> set[str]:
+    from millstream import MillstreamError
+
+    with suppress(MillstreamError):
+        topics = admin.list_topics()
+        return {one.name for one in topics if "compact" in one.configs.get("cleanup.policy", "")}
+    return set()
 
 
 def _query_of(admin: "Admin", policy: "Policy") -> str:

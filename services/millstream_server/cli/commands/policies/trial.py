@@ -111,7 +111,8 @@ def try_policy(
             output.note("`millstream policy list` counts the lines that it has already affected.")
         if policy.masks and trial.affected_lines and not file:
             times = [*(["--since", since] if since else []), *(["--until", until] if until else [])]
-            note_erase_command(invocation, policy, trial.query, times)
+            with invocation.admin() as admin:
+                note_erase_command(invocation, admin, policy, trial.query, trial, times)
     reports.warn(output, trial.warnings)
     if not trial.is_complete:
         raise CommandError("the counts are incomplete, because some partitions could not be read")

@@ -55,8 +55,9 @@ def alter_config(
 
     The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
     retention, the command estimates how much it deletes. If it makes a sealed topic compacted, the
-    command estimates how much the topic grows. It asks before it deletes or unseals records, or
-    changes the hash of the keys. Use `--dry-run` to see only the estimates.
+    command estimates how much the topic grows. It asks before it deletes or unseals records,
+    compacts keys that a mask has rewritten, or changes the hash of the keys. Use `--dry-run` to see
+    only the estimates.
     """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
@@ -77,8 +78,8 @@ def alter_config(
 
 def announce_risks(invocation: Invocation, topic: str, effects: Effects) -> list[str]:
     """Warn of missing units before a change, and return a line for each effect that needs a
-    confirmation: keys that move, records that are unsealed or deleted, and missing units."""
-    risks = [effects.moved_keys, effects.unsealing]
+    confirmation: keys that move or merge, unsealed or deleted records, and missing units."""
+    risks = [effects.moved_keys, effects.merged_keys, effects.unsealing]
     if effects.deleted_amount not in ("", NOTHING):
         risks.append(f"retention would delete {effects.deleted_amount}")
     if effects.missing_units:
@@ -93,8 +94,8 @@ def note_change(
     """Print the names of the changed settings, and their effects on the records."""
     verb = "could be changed" if invocation.dry_run else "changed"
     invocation.output.note(f"{topic}: {', '.join(settings)} {verb}")
-    if effects.moved_keys:
-        invocation.output.note(f"{topic}: {effects.moved_keys}")
+    for effect in filter(None, (effects.moved_keys, effects.merged_keys)):
+        invocation.output.note(f"{topic}: {effect}")
     amount, unsealing = effects.deleted_amount, effects.unsealing
     if unsealing:
         invocation.output.note(f"{topic}: {unsealing}")

@@ -609,8 +609,8 @@ export type TestPolicyResponse = Message<"millstream.v1.TestPolicyResponse"> & {
   topics: PolicyTopicCounts[];
 
   /**
-   * The reasons to ask a user before storing a drop or a sample. Each continues the words "The policy", such as "would drop most lines
-   * of logs.shop: 3 of 4". Empty for a mask. For the lines of the request, only dropped errors are reported.
+   * The reasons to ask a user before storing the policy. Each continues the words "The policy", such as "would drop most lines of
+   * logs.shop: 3 of 4" or "will no longer mask: email". For the lines of the request, the share of dropped lines is no reason.
    *
    * @generated from field: repeated string risks = 8;
    */

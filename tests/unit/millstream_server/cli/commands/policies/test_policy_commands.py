@@ -267,7 +267,10 @@ def test_older_lines_are_previewed_if_the_last_day_has_none(run, address, topic)
 def test_alter_changes_only_the_given_options_and_asks_like_create(run, admin):
     run("create p @logs --where level=error --mask email,jwt --field ssn --regex 'a{1,2}' --hash")
     before = admin.describe_policy("p").policy
-    assert "no longer mask: `email`, `regex a{1,2}`." in run("alter p --mask jwt --regex ''")
+    assert "these topics: `logs.shop`" in run("alter p --topics state.users", succeeds=False)
+    command = "alter p --mask jwt --regex ''"
+    assert "no longer mask: `email`, `regex a{1,2}`." in run(command, succeeds=False)
+    run(f"{command} --yes")
     assert admin.describe_policy("p").policy == replace(before, mask="jwt", mask_regexes=())
     run("alter p --no-hash")
     assert not admin.describe_policy("p").policy.hash
@@ -437,7 +440,7 @@ def test_a_script_must_confirm_a_changed_risky_policy_of_a_file(run, risky_file)
 
 def test_cluster_apply_asks_about_risky_policies_in_a_terminal(run, admin, risky_file):
     printed = run(f"apply {risky_file}", group="cluster", typed="n\n", succeeds=False)
-    assert "policy oops: the lines that it drops are lost" in printed
+    assert "policy oops: dropped lines are lost" in printed
     assert [info.policy.mask for info in admin.list_policies()] == [("email", "jwt")]
     assert "policy oops created" in run(f"apply {risky_file} --yes", group="cluster", typed="")
 
@@ -526,7 +529,7 @@ def test_a_mask_that_breaks_a_parser_gets_one_warning_and_no_question(run, admin
 def test_unmasked_values_are_reported_although_no_line_can_be_searched(run, admin, monkeypatch):
     admin.create_policy(Policy("p", "@logs", mask="email"))
     fail_searches(monkeypatch)
-    assert "no longer mask: `email`." in run("alter p --mask jwt")
+    assert "no longer mask: `email`." in run("alter p --mask jwt", succeeds=False)
 
 
 def test_dropped_errors_are_reported_without_a_failing_exit_code(run, admin, address, topic):
