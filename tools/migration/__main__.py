@@ -56,7 +56,7 @@ def _there_and_back(programs: Path, folder: Path) -> dict[str, Any]:
         content.write_in_millstream(millstream, nodes.bootstrap_servers)
         guide = Guide(millstream, kafka, scripts)
         guide.run(Step.BACK)
-        back = applications.move(guide, left_out=content.NOT_IN_KAFKA)
+        back = applications.move(guide, left_out=content.LEFT_OUT)
         orders = applications.finish(kafka)
     differences = applications.differences
     return {"to_millstream": there, "to_kafka": back, "orders": orders, "differences": differences}

@@ -24,6 +24,16 @@ NOT_IN_KAFKA = {
     "message.downconversion.enable": "false",
     "message.timestamp.difference.max.ms": "86400000",
 }
+# All settings that Kafka 4 does not have. MirrorMaker must exclude each of them.
+LEFT_OUT = NOT_IN_KAFKA.keys() | {
+    "dead.letter.sources",
+    "key.schema.required",
+    "retention.dead.letter.queues",
+    "retention.queues",
+    "seal.enable",
+    "search.mode",
+    "value.schema.required",
+}
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _HOUR_MS = 3_600_000
 _TWO_DAYS_MS = 48 * _HOUR_MS

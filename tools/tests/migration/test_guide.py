@@ -30,7 +30,7 @@ def test_the_guide_sets_every_variable_that_is_used():
 
 def test_the_settings_that_kafka_lacks_are_not_copied():
     excluded = {name.strip() for name in SETTINGS["config.properties.exclude"].split(",")}
-    assert excluded >= content.NOT_IN_KAFKA.keys()
+    assert excluded >= content.LEFT_OUT
 
 
 def test_caught_up_reads_the_progress_topic_of_the_configured_alias():
