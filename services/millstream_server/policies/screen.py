@@ -60,7 +60,7 @@ class PolicyScreen:
         keys = _items(records.keys, records.key_ends)
         values = _items(records.values, records.value_ends)
         names = headers.names
-        if SPLIT_HEADER.encode() in names and len(values) > 1:
+        if self._masks and SPLIT_HEADER.encode() in names and len(values) > 1:
             return False  # A hint may be spread over the pieces of a line.
         parts = keys + values + _items(headers.values, headers.value_ends)
         # Without a line feed between them, a hint would see no boundary between two items.

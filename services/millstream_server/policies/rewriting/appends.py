@@ -89,12 +89,14 @@ def _rewritten(
     sent = list(_decoded(appends))
     batches = [batch for own in sent for batch in own]
     lines: list[range] = []
-    if rules.split_stage is SplitStage.SENT:
+    if rules.split_stage is SplitStage.SENT and any(rule.mask for rule in rules.rules):
         lines = [rows for batch in batches for rows in split_lines_in(batch.decoded)]
     if lines and len(appends) > 1:  # The others need not be read as a list.
         return [result for own in appends for result in rewrite_appends(rules, [own], schemas)]
     finder = PartFinder(schemas, needs_unregistered=rules.masks_fields)
     finder.read(batch.decoded for batch in batches)
+    # A part with a schema is masked by the positions in its own record.
+    lines = [rows for rows in lines if finder.parts.keys().isdisjoint(rows)]
     read_with = partial(
         _records_of, rules, batches, finder.parts, may_grow=may_grow, needs_list=bool(lines)
     )
@@ -104,7 +106,7 @@ def _rewritten(
     unregistered = finder.unregistered
     if isinstance(records, CompactedRecords):
         unregistered = {row: own for row, own in unregistered.items() if records.has_value(row)}
-    decided = decide_rows(rules, records, events, unregistered)
+    decided = decide_rows(rules, records, events, unregistered, joined.join if joined else None)
     if not (decided.affected or decided.rejected or decided.passed):
         return [RewriteResult()] * len(sent)
     is_stored = joined.split_again(decided) if joined else decided.is_kept

@@ -13,7 +13,7 @@ counts as a binary match. It is only passed and counted where a rejection might 
 mask predates schemas: without a registered schema, nothing asks for its confirmation.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -64,9 +64,11 @@ def decide_rows(
     records: TaskRecords,
     events: TaskRecords | None,
     unregistered: Mapping[int, bool],
+    before_masks: Callable[[Booleans], None] | None,
 ) -> DecidedRows:
     """Choose the rows that drops and samples remove, and mask the others. ``events`` has the same
-    rows as events, if the topic reads them so. ``unregistered`` is that of ``PartFinder``."""
+    rows as events, if the topic reads them so. ``unregistered`` is that of ``PartFinder``.
+    ``before_masks`` receives the rows that remain after the drops and the samples."""
     is_kept = np.ones(len(records), bool)
     stage = rules.split_stage
     affected = {}
@@ -80,6 +82,8 @@ def decide_rows(
         if _has_any(is_removed):
             affected[rule.name] = is_removed
             is_kept = is_kept & ~is_removed
+    if before_masks:
+        before_masks(is_kept)
     # A value that another mask has replaced could no longer be followed by its hash.
     for rule in sorted(rules.rules, key=lambda each: not (each.mask and each.mask.hash_key)):
         if rule.mask is not None:

@@ -42,7 +42,7 @@ class SplitStage(IntEnum):
     """The origin of the records that have a split id."""
 
     #: Their sender has split them, so no policy has seen their whole lines. The pieces in one
-    #: batch are joined, but the line may have more.
+    #: batch are joined for masks, but the line may have more.
     SENT = 0
     #: They are whole lines, with the ids under which this broker is about to split them.
     WHOLE = 1

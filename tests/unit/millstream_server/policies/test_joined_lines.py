@@ -1,4 +1,6 @@
-"""The leader joins the pieces of a line in a batch, and stores or rejects them together."""
+"""The leader masks the pieces of a line in a batch together, and drops them one by one."""
+
+import pytest
 
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.policies.rewriting.messages import PolicyRule
@@ -7,6 +9,7 @@ from tests.fakes.stored_batches import records_in, stored_batch
 from tests.unit.millstream_server.policies.test_rewriting import EMAIL, identity, results_of
 
 FIRST, SECOND = ([("split_line", digit * 16)] for digit in (b"1", b"2"))
+NOISE = PolicyRule("p", "noise", 0.0)
 SESSION = PolicyRule("s", "", 1.0, MaskRule("s", fields=("session",)))
 
 
@@ -34,10 +37,34 @@ def test_a_line_that_a_mask_makes_longer_needs_no_further_record():
     assert b"".join(values_of(result)) == b"MASKED-pii MASKED-pii MASKED-pii"
 
 
-def test_a_drop_removes_all_pieces_of_a_line_that_proves_its_condition():
-    batch = batch_of((b"just ", FIRST), (b"noise ", FIRST), (b"here", FIRST), (b"last", []))
-    [result] = results_of([PolicyRule("p", "noise", 0.0)], [batch])
-    assert values_of(result) == [b"last"]
+@pytest.mark.parametrize("masks", [[], [EMAIL]])
+def test_a_drop_removes_only_the_pieces_that_prove_its_condition(masks):
+    pieces = [b"noise ", b"just ", b"noise ", b"no", b"ise ", b"noise"]
+    [result] = results_of([NOISE, *masks], [batch_of(*((piece, FIRST) for piece in pieces))])
+    assert values_of(result) == [b"just ", b"no", b"ise "]
+    assert [count.line_count for count in result.counts] == [3]
+
+
+def test_a_drop_removes_its_pieces_before_and_after_those_that_a_mask_changes():
+    pieces = [b"noise ", b"by ann@", b"b.org ", b"kept ", b"noise"]
+    [result] = results_of([NOISE, EMAIL], [batch_of(*((piece, FIRST) for piece in pieces))])
+    assert b"".join(values_of(result)) == b"by MASKED-pii kept "
+    assert {count.name: count.line_count for count in result.counts} == {"p": 2, "pii": 1}
+
+
+def test_a_drop_removes_a_piece_that_a_mask_changes_alone():
+    batch = batch_of((b"kept ", FIRST), (b"noise a@b.org ", FIRST), (b"too", FIRST))
+    [result] = results_of([NOISE, EMAIL], [batch])
+    assert values_of(result) == [b"kept ", b"too"]
+
+
+def test_a_mask_finds_a_secret_that_begins_in_a_piece_that_a_drop_matches():
+    headers = [*FIRST, ("user", b"a@b.org")]
+    batch = batch_of((b"noise by ann@", headers), (b"b.org is kept", headers))
+    [result] = results_of([NOISE, EMAIL], [batch])
+    assert b"".join(values_of(result)) == b"noise by MASKED-pii is kept"
+    assert {dict(own)["user"] for *_, own in records_in(*result.batches)} == {b"MASKED-pii"}
+    assert [count.name for count in result.counts] == ["pii"]
 
 
 def test_all_pieces_of_a_rejected_line_are_rejected():

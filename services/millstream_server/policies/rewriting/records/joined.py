@@ -1,8 +1,9 @@
-"""Lets policies see a whole line that its sender has split. No I/O.
+"""Lets masks see a whole line that its sender has split. No I/O.
 
 A producer keeps the pieces of a line in one batch, so the leader needs no state between appends.
-The first piece's row stands for the whole line, and the other rows are empty meanwhile. A masked
-line is split again into the same rows, because a batch cannot gain offsets.
+Drops and samples have already decided about each piece alone. While the masks run, one row stands
+for the whole line, and the other rows are empty. A masked line is split again into the same rows,
+because a batch cannot gain offsets.
 """
 
 from collections.abc import Iterator, Sequence
@@ -36,39 +37,72 @@ class JoinedLines:
     """The split lines among the records of a task."""
 
     def __init__(self, records: ListedRecords, lines: Sequence[range]) -> None:
-        """Move the text of each line into its first row. No policy may have read the records."""
         self._records = records
-        self._pieces = {rows: list(map(records.masked_value, rows)) for rows in lines}
+        self._pieces = {rows: [records.masked(row).value or b"" for row in rows] for rows in lines}
+        # The row that stands for each line. A line has none if all its pieces are removed.
+        self._heads: dict[range, int] = {}
+
+    def join(self, is_kept: Booleans) -> None:
+        """Move the text of each line into its first kept row. This includes the removed pieces,
+        which may have the name of a secret that continues in a kept one."""
         for rows, pieces in self._pieces.items():
-            for row in rows:
-                value = b"".join(pieces) if row == rows.start else b""
-                records.replace_value(row, value, as_sent=True)
+            if kept := [row for row in rows if is_kept[row]]:
+                head = self._heads[rows] = kept[0]
+                for row in kept:
+                    value = b"".join(pieces) if row == head else b""
+                    self._records.replace(row, self._records.masked(row)._replace(value=value))
 
     def split_again(self, decided: DecidedRows) -> Booleans:
-        """Extend the decision about each line to all its pieces, and split the masked lines.
-        Returns the rows to store, without those that a shorter line no longer needs."""
+        """Split the masked lines, and extend each rejection to all pieces of its line. Returns the
+        rows to store, without those that a shorter line no longer needs."""
         is_needed = np.ones(len(self._records), bool)
-        for rows, pieces in self._pieces.items():
-            _extend_decision(decided, rows)
-            line = self._records.masked_value(rows.start)
-            stored = pieces if line == b"".join(pieces) else _like_pieces(line, pieces)
-            for row, value in zip(rows, stored, strict=False):
-                self._records.replace_value(row, value, as_sent=False)
-            is_needed[rows.start + len(stored) : rows.stop] = False
+        for rows, head in self._heads.items():
+            masked = self._records.masked(head)
+            pieces = self._pieces[rows]
+            changed, text = _changed_part(masked.value or b"", pieces)
+            new_pieces = _like_pieces(text, pieces[changed])
+            values = [*pieces[: changed.start], *new_pieces]
+            values += [b""] * (changed.stop - len(values)) + pieces[changed.stop :]
+            for row, value in zip(rows, values, strict=True):
+                self._records.replace(row, masked._replace(value=value))
+            is_needed[rows[changed][len(new_pieces) :]] = False
+            _extend_decision(decided, rows, head, rows[changed])
         return decided.is_kept & is_needed
 
 
-def _extend_decision(decided: DecidedRows, rows: range) -> None:
-    """Keep, remove or reject the pieces of a line together, and count a change once."""
-    others = slice(rows.start + 1, rows.stop)
-    decided.is_kept[others] = decided.is_kept[rows.start]
+def _extend_decision(decided: DecidedRows, rows: range, head: int, changed: range) -> None:
+    """Count a mask once for a line, and reject all its pieces or none. The changed pieces have
+    lost their boundaries, so they are all kept unless a drop has removed each of them."""
+    is_kept = decided.is_kept
+    is_any_kept = is_kept[changed].any()
+    others = [
+        row for row in rows if row != head and (is_kept[row] or (is_any_kept and row in changed))
+    ]
+    is_kept[others] = True
     for is_counted in (*decided.affected.values(), *decided.passed.values()):
         is_counted[others] = False
     for name, is_rejected in decided.rejected.items():
-        is_rejected[others] = is_rejected[rows.start]
-        if is_rejected[rows.start]:
+        if is_rejected[head]:
+            is_rejected[rows] = True
+            is_kept[rows] = False
             parts = decided.binary_parts[name]
-            parts |= dict.fromkeys(rows, parts[rows.start])
+            parts |= dict.fromkeys(rows, parts[head])
+            for is_counted in (*decided.affected.values(), *decided.passed.values()):
+                is_counted[rows] = False
+
+
+def _changed_part(line: bytes, pieces: list[bytes]) -> tuple[slice, bytes]:
+    """Return the pieces between a masked line's unchanged ends, and the text that replaces them.
+    The slice has at least one piece."""
+    first, stop = 0, len(pieces)
+    start, end = 0, len(line)
+    while stop - first > 1 and line.startswith(pieces[first], start):
+        start += len(pieces[first])
+        first += 1
+    while stop - first > 1 and line.endswith(pieces[stop - 1], start, end):
+        stop -= 1
+        end -= len(pieces[stop])
+    return slice(first, stop), line[start:end]
 
 
 def _like_pieces(line: bytes, pieces: list[bytes]) -> list[bytes]:

@@ -103,6 +103,8 @@ class ListedRecords:
 
     def containing(self, text: bytes) -> Booleans:
         """Return the rows whose value contains some bytes."""
+        if not any(text in batch.values.data for batch in self._batches):
+            return np.zeros(len(self), bool)
         return np.array([text in (record.value or b"") for record in self._sent])
 
     def with_split_header(self, among: Booleans) -> dict[int, ParsedLine]:
@@ -134,15 +136,13 @@ class ListedRecords:
                 found.is_changed[row] = True
         return found
 
-    def masked_value(self, row: int) -> bytes:
-        """Return a row's value after the masks so far."""
-        return self._masked[row].value or b""
+    def masked(self, row: int) -> RawRecord:
+        """Return a row after the masks so far."""
+        return self._masked[row]
 
-    def replace_value(self, row: int, value: bytes, *, as_sent: bool) -> None:
-        """Change the value to store, and with ``as_sent`` also the one that conditions read."""
-        self._masked[row] = self._masked[row]._replace(value=value)
-        if as_sent:
-            self._sent[row] = self._masked[row]
+    def replace(self, row: int, record: RawRecord) -> None:
+        """Change the record to mask and to store. Conditions still read the one that was sent."""
+        self._masked[row] = record
 
     def rebuilt(self, headers: list[BatchHeader], is_kept: Booleans) -> list[list[bytes]]:
         """Return the replacement of each of some batches. Raises GrownTooLargeError."""
