@@ -30,8 +30,6 @@ _ESSENTIAL = frozenset(
 _CHARACTERS_MIN = 48
 _CHARACTERS_PER_ITEM = 64
 _DEPTH_MAX = 8
-# A longer text that is one value, such as an encoded body, keeps its ends instead of vanishing.
-_SINGLE_SECRET_LENGTH_MAX = 1024
 
 
 def shorten(line: bytes, bytes_max: int) -> bytes:
@@ -64,7 +62,8 @@ def without_middle(text: str, half: int) -> str:
     a value at either cut is left out whole, unless it is too long to be a secret."""
     head_end, _ = _value_around(text, half)
     _, tail_start = _value_around(text, len(text) - half)
-    if (head_end, tail_start) == (0, len(text)) and len(text) > _SINGLE_SECRET_LENGTH_MAX:
+    # A longer text that is one value, such as an encoded body, keeps its ends instead of vanishing.
+    if (head_end, tail_start) == (0, len(text)) and len(text) > VALUE_LENGTH_MAX:
         head_end, tail_start = half, len(text) - half
     return text[:head_end] + MARK + text[tail_start:]
 

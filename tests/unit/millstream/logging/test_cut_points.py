@@ -46,3 +46,10 @@ def test_shortening_keeps_a_secret_whole_or_leaves_it_out(secret, is_json):
         kept_counts.add(short.count(secret.text))
         assert secret.sign not in short.replace(secret.text, "")
     assert {0, 2} <= kept_counts
+
+
+def test_shortening_leaves_out_a_private_key_that_is_a_whole_field():
+    body = "\n".join(["M" * 64] * 50)
+    key = f"-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----"
+    short = shorten(json.dumps({"message": "loaded", "pem": key}).encode(), 2_000)
+    assert json.loads(short) == {"message": "loaded", "pem": "[...shortened...]"}
