@@ -103,6 +103,13 @@ def test_a_private_key_that_exceeds_a_record_is_masked_whole(site, route):
     assert "last" in stored
 
 
+def test_a_mask_ignores_a_condition_that_the_rest_of_an_unfinished_line_may_meet(site):
+    site.prepare(2_000, mask_regexes=SECRET, where="paid")
+    site.write("app.log", f"open {SECRET}\nsecond {SECRET} pa")
+    site.ship("app.log")
+    assert site.stored() == f"open {SECRET}second MASKED-{site.mask} pa"
+
+
 @pytest.mark.parametrize("extra", [{}, {f"field{n}": "x" * 40 for n in range(200)}])
 def test_a_mask_ignores_a_condition_that_the_logging_handler_may_have_left_out(site, extra):
     site.prepare(2_000, mask_regexes=SECRET, where="paid")

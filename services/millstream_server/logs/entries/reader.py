@@ -300,8 +300,11 @@ class EntryReader:
         self._open.clear()
         return self._take(now_ms)
 
-    def finish(self, now_ms: int) -> list[TextEntry]:
-        """Return everything, including an unfinished line. More bytes may still be fed."""
+    def finish(self, now_ms: int, *, may_grow: bool = False) -> list[TextEntry]:
+        """Return everything, including an unfinished line. More bytes may still be fed.
+
+        If the source ``may_grow``, such a line is marked as a piece, because its missing part may
+        meet the condition of a mask."""
         lines = self._splitter.finish()
         self._add_lines(lines, now_ms)
         starts = lines.offsets[-1:]
@@ -309,6 +312,9 @@ class EntryReader:
         self.unfinished_bytes = self._splitter.offset - min(starts) if starts else 0
         for line in self.cut_lines.release_all():
             self._add_container_line(line)
+        for draft in self._open.values() if may_grow and starts else ():
+            for part in (draft, *draft.tentative):
+                part.split_id = part.split_id or self._ids.at(part.offset)
         return self.flush(now_ms)
 
     def _forget_returned_lines(self) -> None:

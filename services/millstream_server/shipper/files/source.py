@@ -321,7 +321,7 @@ class FileSource:
             if self._context.from_end and may_grow:  # A later run sends the unfinished line.
                 self.flush()
             elif not (has_successor and self.ends_inside_line):
-                self.finish()
+                self.finish(may_grow=may_grow)
             if content.corruption:
                 self._context.report.fail(
                     f"{self.position.path}: {content.corruption}; only its first {self._offset} "
@@ -332,7 +332,7 @@ class FileSource:
         """Send the held lines, if the file had been quiet for long enough at ``checked_s``."""
         quiet_s = checked_s - self.active_s
         if quiet_s >= ABANDONED_S:
-            self.finish()
+            self.finish(may_grow=True)
         elif quiet_s >= QUIET_S:
             self.flush()
 
@@ -341,13 +341,13 @@ class FileSource:
         if self._reader is not None and (entries := self._reader.flush(self._written_ms)):
             self._send(self._reader, entries)
 
-    def finish(self) -> None:
+    def finish(self, *, may_grow: bool = False) -> None:
         """Send everything that was read. If an unfinished line grows later, it is sent again as a
         whole, because a search could miss a line that is stored in two halves."""
         reader = self._reader
         if reader is None:
             return
-        entries = reader.finish(self._written_ms)
+        entries = reader.finish(self._written_ms, may_grow=may_grow)
         self._send(reader, entries, reader.unfinished_bytes)
         self._reader = None
         self._window = b""
