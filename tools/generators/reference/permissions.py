@@ -107,8 +107,8 @@ resource. For example, `Produce` needs WRITE on a transactional id only in a tra
 - In `SchemaService`, the topic is [that of the subject](../design/schemas.md#permissions), and WRITE allows the calls that need READ. Only the
   global settings and a registration that chooses its id need ALTER on the cluster.
 - WRITE on any topic includes IDEMPOTENT_WRITE on the cluster.
-- Listings, descriptions and patterns omit forbidden resources. Without DESCRIBE_CONFIGS, a topic's description has only the setting
-  `message.timestamp.type`. On the Kafka port, DESCRIBE on the cluster lists all groups.
+- Listings, descriptions and patterns omit forbidden resources. Without DESCRIBE_CONFIGS, a topic's description has only the settings
+  `message.timestamp.type` and `max.message.bytes`. On the Kafka port, DESCRIBE on the cluster lists all groups.
 
 ## Alert rules, saved searches and dashboards
 

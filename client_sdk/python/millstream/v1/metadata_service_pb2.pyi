@@ -458,7 +458,7 @@ class Topic(_message.Message):
 
     @_builtins.property
     def configs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The settings that were set explicitly on the topic. A caller without DESCRIBE_CONFIGS receives only `message.timestamp.type`."""
+        """The settings that were set explicitly on the topic. Without DESCRIBE_CONFIGS, only `message.timestamp.type` and `max.message.bytes`."""
 
     def __init__(
         self,

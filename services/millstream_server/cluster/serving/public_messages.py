@@ -15,8 +15,9 @@ from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access, Op
 MESSAGE_BYTES = 2 * 1024 * 1024
 _PAGE_SIZE_DEFAULT = 1_000
 _PAGE_SIZE_MAX = 10_000
-# The SDKs need this setting to report the timestamps of records, which reveal it anyway.
-_PUBLIC_SETTINGS = frozenset({"message.timestamp.type"})
+# The SDKs need the first to report the timestamps of records, and ``ship`` needs the second to
+# split long lines. The timestamps and the rejection of a large record reveal them anyway.
+_PUBLIC_SETTINGS = frozenset({"message.timestamp.type", "max.message.bytes"})
 _ROLES: Mapping[str, public.NodeRole.ValueType] = {
     "broker": public.NODE_ROLE_BROKER,
     "metadata": public.NODE_ROLE_METADATA,

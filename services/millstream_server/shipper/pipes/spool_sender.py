@@ -86,7 +86,8 @@ class SpoolSender:
 
     def send(self, entries: Sequence[TextEntry], headers: Headers = ()) -> None:
         """Write entries to the spool. This blocks while the spool is full."""
-        if any(map(split_ids_in, set(map(attrgetter("headers"), entries)))):
+        distinct_headers = set(map(attrgetter("headers"), entries))
+        if any(map(split_ids_in, distinct_headers)):
             runs = with_whole_lines(entries)
             entries = [each for run in runs for each in (run if isinstance(run, list) else [run])]
         self._count += len(entries)
@@ -94,7 +95,7 @@ class SpoolSender:
             return
         values, timestamps_ms, own_headers = zip(*entries, strict=True)
         merged = {
-            own: tuple((self.headers | dict(headers + own)).items()) for own in set(own_headers)
+            own: tuple((self.headers | dict(headers + own)).items()) for own in distinct_headers
         }
         keys = repeat(self._config.key)
         lines = list(lines_of(values, keys, timestamps_ms, map(merged.__getitem__, own_headers)))

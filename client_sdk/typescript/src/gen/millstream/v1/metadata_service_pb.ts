@@ -363,7 +363,7 @@ export type Topic = Message<"millstream.v1.Topic"> & {
   internal: boolean;
 
   /**
-   * The settings that were set explicitly on the topic. A caller without DESCRIBE_CONFIGS receives only `message.timestamp.type`.
+   * The settings that were set explicitly on the topic. Without DESCRIBE_CONFIGS, only `message.timestamp.type` and `max.message.bytes`.
    *
    * @generated from field: map<string, string> configs = 5;
    */
