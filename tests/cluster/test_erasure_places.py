@@ -8,8 +8,10 @@ from threading import Event
 import pytest
 
 from millstream import Producer, QueueConsumer
+from millstream.record.dead_letters import FailedRecord
 from millstream.testing import Cluster
 from millstream_server.backup.broker.continuous import next_point
+from millstream_server.backup.separate.run import SeparateBackup
 from millstream_server.cli.commands.erasure.client import ErasureClient
 from millstream_server.erasure.planning import backups
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, write
@@ -64,6 +66,50 @@ def test_keys_and_dead_letters_are_previewed_and_erased(node, folder, run):
     assert "erased 3 records" in run(node, *erase, *CONFIRMED)
     assert consumed(node, "orders") == {2: b"kept"}
     assert files_with("ann@example.com", folder) == []
+
+
+def test_only_the_dead_letters_of_the_selected_records_are_erased(node, run):
+    run(node, "topic", "create", "parked", "-p", "1", "-c", "dead.letter.sources=mails,bills")
+    run(node, "topic", "create", "mails", "-p", "1")
+    with Producer(client(node)) as producer:
+        for topic, offset in ("bills", 1), ("mails", 0), ("mails", 1):
+            failed = FailedRecord("senders", topic, 0, offset, "bounced", 1)
+            producer.send("parked", b"to ann", headers=failed.added_headers())
+    assert "erased 1 record" in run(node, "erase", "mails", "@offset=0", *CONFIRMED)
+    assert list(consumed(node, "parked")) == [0, 2]
+    assert "erased 1 record" in run(node, "erase", "mails", "ann", *CONFIRMED)
+    assert list(consumed(node, "parked")) == [0]
+
+
+def test_an_erasure_without_a_match_removes_deleted_records_from_the_disks(node, folder, run, url):
+    run(node, "backup", url)
+    run(node, "topic", "create", "gone.soon", "-p", "1", "-c", "seal.enable=false")
+    write(node, "gone.soon", "oscar", codec="none")
+    run(node, "topic", "delete", "gone.soon", "--yes")
+    assert "leftover files of 1 topic" in run(node, "erase", "gone.*", "oscar", *CONFIRMED)
+    assert files_with("oscar", folder) == []
+    assert "no record matches" in run(node, "erase", "gone.*", "oscar")
+
+
+def test_a_separate_backup_that_is_still_running_is_reported(node, run, url, monkeypatch):
+    run(node, "topic", "create", "racing", "-p", "1")
+    run(node, "backup", url)
+    write(node, "racing", "peggy")
+    publish = SeparateBackup._publish
+
+    async def erase_and_publish(*arguments):
+        await asyncio.to_thread(run, node, "topic", "trim", "racing", "-o", "end", "--yes")
+        outputs.append(await asyncio.to_thread(run, node, "erase", "racing", "peggy", "--dry-run"))
+        return await publish(*arguments)
+
+    outputs = []
+    with monkeypatch.context() as patch:
+        patch.setattr(SeparateBackup, "_publish", erase_and_publish)
+        run(node, "backup", url)
+    assert f"{url} has not finished its last run" in outputs[0]
+    output = run(node, "erase", "racing", "peggy", "--dry-run")
+    assert "3 matching records" in output
+    assert "has not finished" not in output
 
 
 def test_only_the_matches_leave_the_deleted_records_of_a_separate_backup(

@@ -59,13 +59,13 @@ def remaining_replicas(
     return remaining
 
 
-def has_former_replica(
-    erasure: Erasure, image: Image, node_id: int, open_logs: Iterable[LogKey]
-) -> bool:
-    """Return True if a broker has a log of the erasure's topics that is not assigned to it."""
-    topic_ids = set(erasure.topic_ids)
-    states = (image.partition(*key) for key in open_logs if key.topic_id in topic_ids)
-    return any(state is None or node_id not in state.replicas for state in states)
+def former_replicas(
+    topic_ids: Iterable[bytes], image: Image, node_id: int, open_logs: Iterable[LogKey]
+) -> list[LogKey]:
+    """Return a broker's logs of some topics that are not assigned to it."""
+    wanted = set(topic_ids)
+    states = {key: image.partition(*key) for key in open_logs if key.topic_id in wanted}
+    return [key for key, state in states.items() if state is None or node_id not in state.replicas]
 
 
 def is_reconciled(follower: OffsetRange, leader: CompareLogResponse, erased: ErasedOffsets) -> bool:

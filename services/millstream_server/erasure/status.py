@@ -50,10 +50,14 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
         topics=sorted(deleted.union(topic.name for topic in topics)),
         record_count=erasure.record_count,
         waits_for_backup=not all(part.is_backup_clean for part in parts),
-        separate_backups=sorted(
-            url for url, known in backups.destinations.items() if known.erasure < parts[-1].number
-        ),
     )
+    # An erasure without matches only removes leftovers from the brokers.
+    if erasure.record_count or erasure.has_alert_copies or len(parts) > 1:
+        status.separate_backups.extend(
+            url
+            for url, known in sorted(backups.destinations.items())
+            if known.erasure < parts[-1].number
+        )
     status.is_inherited = _is_inherited(erasure, image)
     if not status.is_inherited:
         status.restored_backup = backups.restored_url

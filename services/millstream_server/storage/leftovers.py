@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.storage.directory import LogDirectory
+from millstream_server.storage.log.deleted_records import stores_deleted_records
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.segments import DELETED_SUFFIX
 from millstream_server.storage.model.log_key import LogKey
@@ -28,10 +29,23 @@ def set_aside_folders(
     return [
         f"{directory.path}/{name}"
         for name in sorted(directory.files.list_directory(directory.path))
-        if name.endswith(suffix)
-        and (key := LogKey.of_folder(name.partition(".")[0]))
-        and key.topic_id in topic_ids
+        if name.endswith(suffix) and (key := _key_of(name)) and key.topic_id in topic_ids
     ]
+
+
+def topics_with_deleted_records(
+    directory: LogDirectory, topic_ids: Collection[bytes]
+) -> set[bytes]:
+    """Return those of some topics whose trimmed records or deleted logs are still on the disk."""
+    folders = set_aside_folders(directory, topic_ids, DELETED_SUFFIX)
+    keys = [_key_of(folder.rpartition("/")[2]) for folder in folders]
+    logs = (log for log in directory.all_logs() if log.key.topic_id in topic_ids)
+    keys += (log.key for log in logs if log.failure is None and stores_deleted_records(log))
+    return {key.topic_id for key in keys if key}
+
+
+def _key_of(folder_name: str) -> LogKey | None:
+    return LogKey.of_folder(folder_name.partition(".")[0])
 
 
 def remove_unused_files(log: Log) -> set[str]:

@@ -194,7 +194,7 @@ type ErasurePlan struct {
 	AlertCount uint64 `protobuf:"varint,5,opt,name=alert_count,json=alertCount,proto3" json:"alert_count,omitempty"`
 	// Sentences to read before confirming.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The deleted topics that the request names. The erasure removes at once any of their files that still await removal.
+	// The topics whose deleted records may still be in files that no scan reads. The erasure removes these files at once.
 	UnscannedTopics []string `protobuf:"bytes,7,rep,name=unscanned_topics,json=unscannedTopics,proto3" json:"unscanned_topics,omitempty"`
 	// Number of further records that `anywhere` would match.
 	FurtherRecordCount *uint64 `protobuf:"varint,8,opt,name=further_record_count,json=furtherRecordCount,proto3,oneof" json:"further_record_count,omitempty"`

@@ -172,7 +172,7 @@ class ErasurePlan(_message.Message):
 
     @_builtins.property
     def unscanned_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The deleted topics that the request names. The erasure removes at once any of their files that still await removal."""
+        """The topics whose deleted records may still be in files that no scan reads. The erasure removes these files at once."""
 
     @_builtins.property
     def omitted_dead_letter_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

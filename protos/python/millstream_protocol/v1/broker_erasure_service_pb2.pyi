@@ -442,7 +442,7 @@ class DescribeErasingRequest(_message.Message):
     TOPIC_IDS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Ids of the topics whose set-aside folders are wanted."""
+        """Ids of the topics whose set-aside folders and leftovers are wanted."""
 
     def __init__(
         self,
@@ -490,6 +490,7 @@ class DescribeErasingResponse(_message.Message):
     MISSED_FOLLOW_UPS_FIELD_NUMBER: _builtins.int
     ERASES_SET_ASIDE_RECORDS_FIELD_NUMBER: _builtins.int
     KEEPS_SET_ASIDE_FOLDERS_FIELD_NUMBER: _builtins.int
+    LEFTOVER_TOPIC_IDS_FIELD_NUMBER: _builtins.int
     backup_problem: _builtins.str
     """Why the backup rounds that it drives fail."""
     erases_set_aside_records: _builtins.bool
@@ -512,6 +513,10 @@ class DescribeErasingResponse(_message.Message):
     def missed_follow_ups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The erasures whose copies it cannot find as the evaluator, because they have neither a query nor a note."""
 
+    @_builtins.property
+    def leftover_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The requested topics of which it still stores deleted records or a former replica."""
+
     def __init__(
         self,
         *,
@@ -522,10 +527,11 @@ class DescribeErasingResponse(_message.Message):
         missed_follow_ups: _abc.Iterable[_builtins.int] | None = ...,
         erases_set_aside_records: _builtins.bool = ...,
         keeps_set_aside_folders: _builtins.bool = ...,
+        leftover_topic_ids: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "erases_set_aside_records", b"erases_set_aside_records", "follow_ups", b"follow_ups", "keeps_set_aside_folders", b"keeps_set_aside_folders", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "erases_set_aside_records", b"erases_set_aside_records", "follow_ups", b"follow_ups", "keeps_set_aside_folders", b"keeps_set_aside_folders", "leftover_topic_ids", b"leftover_topic_ids", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,6 +18,12 @@ from millstream_server.archive.backup_objects.points import newest_point, publis
 from millstream_server.archive.store.interface import ObjectStore
 
 
+async def list_tickets(store: ObjectStore, root: str) -> list[str]:
+    """Return the keys of the tickets of all runs. Raises StoreError."""
+    listing = store.objects(tickets_folder(root))
+    return [listed.key async for listed in listing if sequence_of(listed.key)]
+
+
 class RunTicket:
     """One run's ticket. The methods raise StoreError."""
 
@@ -37,7 +43,7 @@ class RunTicket:
         run continues."""
         while True:
             names = await published_names(self._store, self._root)
-            tickets = await self._tickets()
+            tickets = await list_tickets(self._store, self._root)
             self.sequence = 1 + max([above, *map(sequence_of, [*names, *tickets])])
             self._key = f"{self._folder}/{new_stem(self.sequence, self._random)}.ticket"
             await self._store.put(self._key, b"\n")
@@ -61,13 +67,10 @@ class RunTicket:
         """Remove the ticket, and return the newest point if all others may be deleted."""
         await self.withdraw()
         newest = await newest_point(self._store, self._root)
-        tickets = [key for key in await self._tickets() if key != self._key]
+        listed = await list_tickets(self._store, self._root)
+        tickets = [key for key in listed if key != self._key]
         if newest is None or any(sequence_of(key) >= newest.sequence for key in tickets):
             return None
         await delete_unless_locked(self._store, tickets)
         # Another run may have exchanged its ticket for a point just before the listing.
         return newest if newest == await newest_point(self._store, self._root) else None
-
-    async def _tickets(self) -> list[str]:
-        listing = self._store.objects(self._folder)
-        return [listed.key async for listed in listing if sequence_of(listed.key)]

@@ -119,6 +119,8 @@ class DeletedRecords:
         if obstacle := backups.scan_obstacle(image, known.url, backup.point, topic_ids):
             self.places.append(obstacle)
             return None
+        if backup.has_later_run and backups.may_gain(backup.point, self._offsets):
+            self.places.append(backups.unfinished_run(known.url))
         return backup
 
     async def _scan(self, backup: OpenBackup) -> None:

@@ -26,7 +26,7 @@ from millstream_server.erasure.broker.replica_wiper import ReplicaWiper
 from millstream_server.erasure.passes import (
     PassProgress,
     current_progress,
-    has_former_replica,
+    former_replicas,
     is_due,
     is_reconciled,
     remaining_replicas,
@@ -121,7 +121,7 @@ class PassRunner:
         # A former replica must reach the trash, which ``ReplicaWiper.finish`` empties, or become a
         # *.damaged folder, which plans report.
         open_logs = [log.key for log in broker.directory.all_logs()]
-        if has_former_replica(erasure, self._context.image, broker.node_id, open_logs):
+        if former_replicas(erasure.topic_ids, self._context.image, broker.node_id, open_logs):
             raise _waiting(
                 "a former replica waits for its partition to have a leader and enough replicas"
             )

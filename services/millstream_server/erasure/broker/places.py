@@ -8,6 +8,7 @@ from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
 from millstream_server.archive.backup_objects.manifest import decode_manifest
+from millstream_server.archive.backup_objects.names import sequence_of
 from millstream_server.archive.backup_objects.point import BackupPoint, backups_by_key
 from millstream_server.archive.backup_objects.points import (
     newest_point,
@@ -23,6 +24,7 @@ from millstream_server.archive.manifests.format import decode_page, ref_of
 from millstream_server.archive.manifests.names import PartitionFolder, cluster_folder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.divergence import has_lost_records, unrecorded_names
+from millstream_server.backup.separate.tickets import list_tickets
 from millstream_server.backup.source import CapturedLogState
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.registry import Replicas
@@ -38,6 +40,8 @@ class OpenBackup(NamedTuple):
     store: WatchedStore
     root: str
     point: BackupPoint
+    #: True if a later run of a separate backup is in progress, or was interrupted.
+    has_later_run: bool = False
 
 
 async def continuous_backup(replicas: Replicas) -> OpenBackup | None:
@@ -59,8 +63,11 @@ async def separate_backup(replicas: Replicas, known: BackupDestination) -> OpenB
     """Return the newest point at a URL, if there is one. Raises StoreError and StorageError."""
     store = remote_reads(replicas).access.sources.store(known.url)
     root = f"{cluster_folder(replicas.context.cluster.image.cluster_id)}/{known.backup_id}"
-    point = await store.wait(newest_point(store.objects, root))
-    return None if point is None else OpenBackup(store, root, point)
+    # A run removes its ticket after it has published its point, so this order misses neither.
+    tickets = await store.wait(list_tickets(store.objects, root))
+    if (point := await store.wait(newest_point(store.objects, root))) is None:
+        return None
+    return OpenBackup(store, root, point, any(sequence_of(key) > point.sequence for key in tickets))
 
 
 async def backup_listing(
@@ -68,7 +75,7 @@ async def backup_listing(
 ) -> tuple[EntryListing, LogConfig] | None:
     """Return a partition of a backup with its timestamp type, or None if the backup lacks it.
     Raises StoreError."""
-    store, root, point = opened
+    store, root, point, _ = opened
     for topic in (topic for topic in point.topics if topic.topic_id == key.topic_id.hex()):
         for backup in (each for each in topic.partitions if each.partition == key.partition):
             folder = topic.folder(root, key.partition)

@@ -17,13 +17,16 @@ from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.deleted_records import DeletedRecords
 from millstream_server.erasure.broker.matches import check_run_count
 from millstream_server.erasure.broker.places import committed_point, unrecorded_backup_url
-from millstream_server.erasure.planning.dead_letters import find_dead_letter_topics
+from millstream_server.erasure.planning.dead_letters import (
+    dead_letter_query,
+    find_dead_letter_topics,
+)
 from millstream_server.erasure.planning.plans import (
+    add_brokers,
     add_matches,
     add_places,
     check_request,
     checks_fields,
-    damaged_folder_warnings,
     further_record_warnings,
     long_line_warnings,
     named_deleted_topics,
@@ -67,6 +70,8 @@ class PlannedErasure:
         self.progress = pb.PlanErasureResponse()
         self.records = pb.ErasedRecords()
         self.topic_ids: list[bytes] = []
+        # The query for each dead-letter topic that the user has not selected.
+        self._queries: dict[str, str] = {}
         self._run_count = 0
         self._unreadable: dict[tuple[str, int], tuple[int, str]] = {}
         self._doubtful_lines: set[tuple[str, int, int]] = set()
@@ -91,7 +96,6 @@ class PlannedErasure:
             raise errors.exceptions[0] from None
         await self._deleted.scan(self.topic_ids)
         summary = self.summary
-        summary.unscanned_topics.extend(named_deleted_topics(targets, entries, context.image))
         summary.warnings.extend(self._deleted.warnings)
         add_places(summary, self._deleted.places)
         add_places(summary, further_record_warnings(summary.further_record_count))
@@ -100,7 +104,8 @@ class PlannedErasure:
         else:
             summary.warnings.extend(unreadable_warnings(self._unreadable))
         add_places(summary, long_line_warnings(self._doubtful_lines))
-        await self._find_other_copies()
+        await self._find_alert_copies()
+        await self._inspect_brokers(targets, entries)
         unrecorded_url = await unrecorded_backup_url(context.replicas.context)
         add_places(summary, unrecorded_backup_warnings(unrecorded_url))
 
@@ -129,8 +134,13 @@ class PlannedErasure:
         )
         if self.wanted.include_dead_letters:
             dead_letters.check_erasable()
+        self._queries = {
+            name: query
+            for name in dead_letters.names
+            if (query := dead_letter_query(self.wanted.query, targets, dead_letters.others[name]))
+        }
         targets, skipped = select_targets(
-            entries, candidates, context.image, log_topics, access, also=dead_letters.names
+            entries, candidates, context.image, log_topics, access, also=self._queries
         )
         self.summary.omitted_dead_letter_topics.extend(dead_letters.omitted)
         add_places(self.summary, [*skipped, *dead_letters.remaining_places()])
@@ -189,6 +199,7 @@ class PlannedErasure:
                 is_deleted=target.is_deleted,
             )
             request.wanted.topics[:] = [target.name]
+            request.wanted.query = self._queries.get(target.name, self.wanted.query)
             self._add(request, await self._scan_partition(target, request))
             self.progress.partitions_done += 1
 
@@ -226,14 +237,14 @@ class PlannedErasure:
             ) from None
         return found
 
-    async def _find_other_copies(self) -> None:
-        summary = self.summary
+    async def _inspect_brokers(self, targets: Sequence[TargetTopic], entries: set[str]) -> None:
         brokers = await self._context.describe_brokers(self.topic_ids)
-        for node_id, broker in brokers.items():
-            if broker is None:
-                summary.warnings.append(f"broker {node_id} is down, and erases when it returns")
-            else:
-                add_places(summary, damaged_folder_warnings(node_id, broker))
+        named = named_deleted_topics(targets, entries, self._context.image)
+        self.summary.unscanned_topics.extend(named)
+        add_brokers(self.summary, targets, brokers)
+
+    async def _find_alert_copies(self) -> None:
+        summary = self.summary
         request = broker_pb.FindAlertCopiesRequest(wanted=self.wanted)
         self.alert_copies = copies = await find_alert_copies(self._context, request)
         summary.alert_count = copies.count

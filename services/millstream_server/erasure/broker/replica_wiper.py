@@ -16,9 +16,14 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.resources.jobs import run_job
+from millstream_server.erasure.passes import former_replicas
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.sealing.broker.rewriter import SegmentRewriter
-from millstream_server.storage.leftovers import remove_unused_files, set_aside_folders
+from millstream_server.storage.leftovers import (
+    remove_unused_files,
+    set_aside_folders,
+    topics_with_deleted_records,
+)
 from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.segments import DELETED_SUFFIX
@@ -154,6 +159,15 @@ class ReplicaWiper:
         with _as_service_error():
             find = partial(set_aside_folders, self._directory, topic_ids, DAMAGED_SUFFIX)
             return await run_job(self._thread, find)
+
+    async def with_leftovers(self, topic_ids: Collection[bytes]) -> list[bytes]:
+        """Return the topics with records that no scan reads, and that a pass removes."""
+        context = self._context
+        keys = [log.key for log in self._directory.all_logs()]
+        former = former_replicas(topic_ids, context.cluster.image, context.node_id, keys)
+        with _as_service_error():
+            find = partial(topics_with_deleted_records, self._directory, set(topic_ids))
+            return sorted({key.topic_id for key in former} | await run_job(self._thread, find))
 
     async def finish(self, topic_ids: Collection[bytes]) -> None:
         """Remove the deleted logs of some topics, and empty the caches."""

@@ -121,6 +121,7 @@ class ErasureServicer:
             missed_follow_ups=sorted(self._parts.follow_ups.missed),
             erases_set_aside_records=True,
             keeps_set_aside_folders=True,
+            leftover_topic_ids=await passes.wiper.with_leftovers(topic_ids) if topic_ids else (),
         )
 
 

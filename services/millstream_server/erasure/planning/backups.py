@@ -45,7 +45,7 @@ def scan_obstacle(image: Image, url: str, point: BackupPoint, topic_ids: Collect
     Scanning a point with erased records would bring these back into the broker's cache.
     """
     known = image.backups.destinations.get(url)
-    erasures = image.backups.erasures.values()
+    erasures = (each for each in image.backups.erasures.values() if each.record_count)
     last = max((each.number for each in erasures if set(each.topic_ids) & {*topic_ids}), default=0)
     if known is None or known.cut_ms != point.cut_ms:
         cause = "it is not the last complete backup that the cluster has recorded"
@@ -56,6 +56,14 @@ def scan_obstacle(image: Image, url: str, point: BackupPoint, topic_ids: Collect
     return (
         f"the separate backup {url} is not scanned, because {cause}; run `millstream backup {url}`,"
         " and erase again"
+    )
+
+
+def unfinished_run(url: str) -> str:
+    """Explain a separate backup whose latest run has not published its point."""
+    return (
+        f"the separate backup {url} has not finished its last run, which may have copied deleted "
+        f"records that are not scanned; erase again after `millstream backup {url}` has succeeded"
     )
 
 

@@ -9,12 +9,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import NamedTuple
 
+from millstream.record import queue_headers
 from millstream.record.dead_letters import declared_sources, default_dead_letter_topic
 from millstream.record.queue_headers import HIDDEN_TOPIC
 from millstream.v1.queue_service_pb2 import ListQueuesResponse, Queue
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.erasure.planning.selection import TargetTopic
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
 from millstream_server.runtime.text.code_spans import as_code
+from millstream_server.search.language.erasure_query import erasure_filter
+from millstream_server.search.language.positions import everywhere
 
 _NEEDED = (Operation.DESCRIBE, Operation.READ, Operation.DELETE)
 
@@ -28,6 +32,8 @@ class DeadLetterTopics(NamedTuple):
     omitted: Sequence[str]
     #: Why further topics may be missing.
     problems: Sequence[str]
+    #: For each of ``names``, the topics outside of the erasure whose dead letters it also receives.
+    others: Mapping[str, Sequence[str]]
 
     def remaining_places(self) -> list[str]:
         """Return a sentence about each place where dead letters are not scanned."""
@@ -81,7 +87,44 @@ def find_dead_letter_topics(
         name if access.permits(TOPIC, name, Operation.DESCRIBE) else HIDDEN_TOPIC
         for name in further - names
     }
-    return DeadLetterTopics(sorted(names), sorted(omitted), listing.problems)
+    unreached = sorted(destinations.keys() - reached)
+    others = {name: [each for each in unreached if name in destinations[each]] for name in names}
+    return DeadLetterTopics(sorted(names), sorted(omitted), listing.problems, others)
+
+
+def dead_letter_query(query: str, selected: Iterable[TargetTopic], others: Iterable[str]) -> str:
+    """Return the query for a dead-letter topic, or an empty string if nothing there can match.
+
+    It spares the dead letters of the ``others``. A position such as ``@offset=5`` means the
+    original's, which a dead letter has in its headers.
+    """
+    positions, rest = erasure_filter(query)
+    if positions is everywhere:
+        spared = "".join(f" NOT {_is_from(name)}" for name in others)
+        return f"({query} ){spared}" if spared else query
+    origins = []
+    for target in selected:
+        by_offsets: defaultdict[range, list[int]] = defaultdict(list)
+        for partition in target.partitions:
+            for offsets in positions(target.name, partition):
+                by_offsets[offsets].append(partition)
+        for offsets, partitions in by_offsets.items():
+            terms = [_is_from(target.name), _within(queue_headers.OFFSET, offsets)]
+            if len(partitions) < len(target.partitions):
+                each = (f"headers.{queue_headers.PARTITION}={number}" for number in partitions)
+                terms.append(f"({' OR '.join(each)})")
+            origins.append(f"({' '.join(terms)})")
+    return f"({rest} ) ({' OR '.join(origins)})" if origins else ""
+
+
+def _is_from(topic: str) -> str:
+    return f'headers.{queue_headers.TOPIC}==="{topic}"'
+
+
+def _within(header: str, numbers: range) -> str:
+    if len(numbers) == 1:
+        return f"headers.{header}={numbers.start}"
+    return f"headers.{header}>={numbers.start} headers.{header}<{numbers.stop}"
 
 
 def _described(name: str) -> str:

@@ -162,6 +162,29 @@ def unrecorded_backup_warnings(url: str) -> list[str]:
     ]
 
 
+def add_brokers(
+    summary: pb.ErasurePlan,
+    targets: Sequence[TargetTopic],
+    brokers: Mapping[int, DescribeErasingResponse | None],
+) -> None:
+    """Add the files that no scan has read, after all matches. A broker that is down has None."""
+    ids = {each for broker in brokers.values() if broker for each in broker.leftover_topic_ids}
+    names = {target.name for target in targets if target.topic_id in ids}
+    summary.unscanned_topics[:] = sorted(names.union(summary.unscanned_topics))
+    is_needed = any(summary.record_counts.values()) or summary.unscanned_topics
+    for node_id, broker in brokers.items():
+        if broker is not None:
+            add_places(summary, damaged_folder_warnings(node_id, broker))
+        elif is_needed:
+            summary.warnings.append(f"broker {node_id} is down, and erases when it returns")
+        else:
+            place = (
+                f"broker {node_id} is down, and may have the text in records that the leaders "
+                "lack; erase again when it is back, or remove it from the cluster"
+            )
+            add_places(summary, [place])
+
+
 def damaged_folder_warnings(node_id: int, broker: DescribeErasingResponse) -> list[str]:
     """Name a broker's ``*.damaged`` folders. Raises ServiceError if it would delete them."""
     if broker.set_aside_folders and not broker.keeps_set_aside_folders:
@@ -180,9 +203,9 @@ def damaged_folder_warnings(node_id: int, broker: DescribeErasingResponse) -> li
 def named_deleted_topics(
     targets: Sequence[TargetTopic], entries: Collection[str], image: Image
 ) -> list[str]:
-    """Return the topics that are worth an erasure with no match. These are the deleted topics that
-    the user has named, because their files may still await removal. A repeated command must not
-    begin another erasure, for which the separate backups would have to be updated again."""
+    """Return the deleted topics that the user has named, whose archived objects may still await
+    removal. A repeated command must not begin another erasure, for which the separate backups would
+    have to be updated again."""
     erased = {each for erasure in image.backups.erasures.values() for each in erasure.topic_ids}
     named = {each.name for each in targets if each.name in entries and each.topic_id not in erased}
     return sorted(named - {each.name for each in targets if not each.is_deleted})

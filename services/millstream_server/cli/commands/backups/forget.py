@@ -1,5 +1,6 @@
 """``millstream backup forget``: tells the cluster that a backup has been deleted."""
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -29,10 +30,11 @@ def forget(
 
         millstream backup forget file:///mnt/backup
     """
+    url = url.rstrip("/") if "://" in url else Path(url).resolve().as_uri()
     if invocation.dry_run:
         invocation.output.note(f"would forget the backup {url}")
         return
     invocation.confirm(f"Forget the backup {url}? Erasures will no longer reach or report it.")
     with connected(invocation.client_config()) as cluster:
-        cluster.call(_FINISH, pb.FinishBackupRequest(url=url.rstrip("/"), is_deleted=True))
+        cluster.call(_FINISH, pb.FinishBackupRequest(url=url, is_deleted=True))
     invocation.output.note(f"forgot the backup {url}")

@@ -137,8 +137,9 @@ def _erase(
             f"would erase {effects}" if effects else "no record matches; nothing was erased"
         )
         output.show(reports.plan_document(plan))
-        if not effects:
-            _check_earlier_erasures(invocation, client, plan)
+    if not (any(plan.record_counts.values()) or plan.alert_count):
+        _check_earlier_erasures(invocation, client, plan)
+    if invocation.dry_run or not effects:
         if plan.remaining_places and not invocation.dry_run:
             raise CommandError(_MAY_REMAIN)
         return

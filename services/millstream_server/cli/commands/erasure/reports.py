@@ -30,7 +30,7 @@ def effects(plan: pb.ErasurePlan) -> str:
         "unused archive object": len(plan.set_aside_folders),
     }
     if plan.unscanned_topics and not any(counts.values()):
-        return f"the remaining files of {counted(len(plan.unscanned_topics), 'deleted topic')}"
+        return f"the leftover files of {counted(len(plan.unscanned_topics), 'topic')}"
     return " and ".join(counted(count, noun) for noun, count in counts.items() if count)
 
 

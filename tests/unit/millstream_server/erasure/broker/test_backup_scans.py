@@ -40,7 +40,7 @@ def test_only_partitions_with_unscanned_offsets_are_read():
 def test_a_point_that_is_unrecorded_or_has_erased_records_is_not_scanned():
     def obstacle(cut_ms, erased_id):
         image = with_erasures(
-            Erasure(number=1, topic_ids=[erased_id]),
+            Erasure(number=1, topic_ids=[erased_id], record_count=1),
             destinations={"url": BackupDestination(cut_ms=cut_ms)},
         )
         return scan_obstacle(image, "url", point(), [LOGS])

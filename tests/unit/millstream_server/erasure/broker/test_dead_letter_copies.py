@@ -2,11 +2,18 @@
 
 import pytest
 
+from millstream.record.dead_letters import FailedRecord
 from millstream.record.queue_headers import HIDDEN_TOPIC
 from millstream.v1.queue_service_pb2 import DeadLetterBacklog, ListQueuesResponse, Queue
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.erasure.planning.dead_letters import find_dead_letter_topics
+from millstream_server.erasure.planning.dead_letters import (
+    dead_letter_query,
+    find_dead_letter_topics,
+)
+from millstream_server.erasure.planning.selection import TargetTopic
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.runtime.rpc.access import Operation
+from millstream_server.search.language.erasure_query import ErasureQuery
 
 KNOWN = {"jobs", "mails", "mails.failed", "parked", "retries"}
 
@@ -54,6 +61,40 @@ def test_the_dead_letters_of_groups_are_followed_through_the_setting_of_their_to
     assert find(sources={"parked": "mails, jobs", "retries": "mails"}).names == ["parked"]
     assert find(queue(retries="parked"), sources={"retries": "jobs"}).names == ["parked", "retries"]
     assert find(sources={"mails": "jobs"}).names == ["mails", "mails.failed"]
+
+
+def test_the_other_sources_of_a_shared_topic_are_known():
+    queues = queue(jobs="parked"), queue(mails="parked")
+    assert find(*queues).others == {"parked": ["mails"]}
+    assert find(*queues, selected=["jobs", "mails"]).others["parked"] == []
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("ann OR bob", ["jobs:0@5", "jobs:1@5", "jobs:1@12"]),
+        ("ann OR bob\\", ["jobs:0@5", "jobs:1@5", "jobs:1@12"]),
+        ("@record=jobs:1@5", ["jobs:1@5"]),
+        ("@offset=5", ["jobs:0@5", "jobs:1@5"]),
+        ("@offset>5 ann", ["jobs:1@12"]),
+        ("@partition=0", ["jobs:0@5"]),
+        ("@offset=5 bob", []),
+    ],
+)
+def test_a_dead_letter_matches_by_the_topic_and_the_position_of_its_original(query, expected):
+    narrowed = dead_letter_query(query, [TargetTopic("jobs", b"id", range(2))], ["mails"])
+    erases = ErasureQuery(narrowed, anywhere=False).erases
+    erased = []
+    for topic, partition, offset in (
+        ("jobs", 0, 5),
+        ("jobs", 1, 5),
+        ("jobs", 1, 12),
+        ("mails", 0, 5),
+    ):
+        headers = FailedRecord("g", topic, partition, offset, "", 1).added_headers()
+        if erases(ParsedLine("parked", None, b"ann", headers)):
+            erased.append(f"{topic}:{partition}@{offset}")
+    assert erased == expected
 
 
 def test_the_default_dead_letter_topic_is_found_without_a_queue_unless_it_is_selected():

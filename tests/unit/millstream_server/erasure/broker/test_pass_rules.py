@@ -7,7 +7,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import CompareLogResponse
 from millstream_server.erasure.passes import (
     PassProgress,
     current_progress,
-    has_former_replica,
+    former_replicas,
     is_due,
     is_reconciled,
     remaining_replicas,
@@ -74,5 +74,5 @@ def test_a_replica_is_wiped_again_in_a_new_leader_epoch():
     [(1, LOGS, False), (3, LOGS, True), (3, OTHER, False), (1, b"a deleted topic.", True)],
 )
 def test_a_pass_waits_for_logs_that_are_no_longer_assigned(node_id, topic_id, expected):
-    erasure = Erasure(topic_ids=[LOGS, b"a deleted topic."])
-    assert has_former_replica(erasure, IMAGE, node_id, [LogKey(topic_id, 0)]) == expected
+    topic_ids = [LOGS, b"a deleted topic."]
+    assert bool(former_replicas(topic_ids, IMAGE, node_id, [LogKey(topic_id, 0)])) == expected

@@ -12,6 +12,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import (
 from millstream_server.cluster.erasures.wire import decode_erasure, encode_records
 from millstream_server.erasure.planning import scanned_offsets as offsets
 from millstream_server.erasure.planning.plans import (
+    add_brokers,
     add_matches,
     check_request,
     checks_fields,
@@ -72,11 +73,20 @@ def test_a_plan_adds_up_the_further_records_of_its_partitions():
     assert summary.further_record_count == 4
 
 
-def test_only_a_named_deleted_topic_is_worth_an_erasure_without_a_match():
+def test_a_named_deleted_topic_is_worth_one_erasure_without_a_match():
     targets = [TargetTopic("logs", LOGS, [0]), TargetTopic("gone", b"id", [0], is_deleted=True)]
     assert named_deleted_topics(targets, ["*"], IMAGE) == []
     assert named_deleted_topics(targets, ["logs", "gone"], IMAGE) == ["gone"]
     assert not named_deleted_topics(targets, ["gone"], with_erasures(Erasure(topic_ids=[b"id"])))
+
+
+@pytest.mark.parametrize("leftovers", [[], [LOGS]])
+def test_a_broker_that_is_down_is_a_remaining_place_unless_an_erasure_will_wait_for_it(leftovers):
+    summary = pb.ErasurePlan()
+    brokers = {1: DescribeErasingResponse(leftover_topic_ids=leftovers), 2: None}
+    add_brokers(summary, [TargetTopic("logs", LOGS, [0])], brokers)
+    assert summary.unscanned_topics == (["logs"] if leftovers else [])
+    assert len(summary.remaining_places) == (0 if leftovers else 1)
 
 
 def test_lost_records_of_the_continuous_backup_are_one_remaining_place():

@@ -76,6 +76,11 @@ def test_a_separate_backup_is_listed_until_it_has_applied_the_follow_up_too():
     assert status.separate_backups == ["old"]
 
 
+def test_an_erasure_without_matches_does_not_wait_for_a_separate_backup():
+    destinations = {"old": BackupDestination()}
+    assert not status_of(first(**CLEAN), destinations=destinations).separate_backups
+
+
 def test_a_follow_up_is_awaited_until_it_has_begun():
     erasure = first(has_alert_copies=True)
     assert awaiting_follow_ups(with_erasures(erasure)) == [erasure]

@@ -157,7 +157,7 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   warnings: string[];
 
   /**
-   * The deleted topics that the request names. The erasure removes at once any of their files that still await removal.
+   * The topics whose deleted records may still be in files that no scan reads. The erasure removes these files at once.
    *
    * @generated from field: repeated string unscanned_topics = 7;
    */
