@@ -4,13 +4,13 @@ A job is accepted only once these records are acknowledged. Otherwise a failed d
 while the records are buffered, would lose the job's result.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
 from millstream._errors import MillstreamError
 from millstream._producer.batch import Batch
-from millstream._producer.receipt import Run, settled, wait_for
+from millstream._producer.receipt import Run
 
 
 class HandlerSends:
@@ -32,19 +32,24 @@ class HandlerSends:
             for index in range(first, first + len(positions)):
                 self.add((batch, index))
 
-    def wait(self) -> None:
-        """Wait for the records. Raises the first failure that the handler has not received."""
+    def when_done(self, finish: Callable[[MillstreamError | None], None]) -> None:
+        """Take the records of a handler that has returned. Once all are done, call ``finish`` with
+        the first failure that the handler has not received. Any thread may make that call."""
         places, self.places = self.places, []
-        wait_for(_batches(places), None)
-        _raise_unreported(places)
+        # The handler cannot have received a later failure, even if a callback will.
+        late = dict.fromkeys(batch for batch, _ in places if not batch.done)
+        if not late:
+            finish(_first_unreported(places, late))
+            return
+        pending, once = set(late), {"finish": finish}
 
-    async def wait_async(self) -> None:
-        """Like ``wait``, on an event loop."""
-        places, self.places = self.places, []
-        for batch in _batches(places):
-            if not batch.done:
-                await settled(batch)
-        _raise_unreported(places)
+        def note_done(batch: Batch) -> None:
+            pending.discard(batch)
+            if not pending and (call := once.pop("finish", None)) is not None:
+                call(_first_unreported(places, late))
+
+        for batch in late:
+            batch.add_waiter(note_done)
 
     def stop(self) -> None:
         """Forget the records, and ignore further ones."""
@@ -70,11 +75,9 @@ def collected_sends() -> Iterator[HandlerSends]:
         _current.set(outer)  # A reset would fail if a coroutine is closed in another context.
 
 
-def _batches(places: Iterable[tuple[Batch, int]]) -> list[Batch]:
-    return list(dict.fromkeys(batch for batch, _ in places))
-
-
-def _raise_unreported(places: Iterable[tuple[Batch, int]]) -> None:
+def _first_unreported(
+    places: Iterable[tuple[Batch, int]], late: Container[Batch]
+) -> MillstreamError | None:
     """The job's failure reports the errors, so that no flush raises them again."""
     first: MillstreamError | None = None
     claimed: dict[Batch, set[int]] = {}
@@ -82,9 +85,8 @@ def _raise_unreported(places: Iterable[tuple[Batch, int]]) -> None:
         if batch.error is None:
             continue
         if batch not in claimed:
-            claimed[batch] = set().union(*tuple(batch.claims.values()))
+            claimed[batch] = set() if batch in late else set().union(*tuple(batch.claims.values()))
         if index not in claimed[batch]:
             error = batch.error_of(index)
             first = first or error
-    if first is not None:
-        raise first.with_traceback(None)
+    return first

@@ -90,8 +90,6 @@ class TaskWorkers(WorkerPool):
                 result = await handler(job)
                 while result is not None and iscoroutine(result):
                     result = await result
-                if sends.places:
-                    await sends.wait_async()
             except GeneratorExit:  # The event loop was closed.
                 raise
             except BaseException as error:  # noqa: BLE001 - SystemExit is raised by `process`
@@ -99,10 +97,10 @@ class TaskWorkers(WorkerPool):
                 self._raised(job, error)
                 _uncancel(self._tasks[number])
             else:
-                if result is None:
+                if result is None and not sends.places:
                     job.accept()
                 else:
-                    self._returned(job, result)
+                    self._returned(job, result, sends)
             running[number] = None
             self._jobs += 1
             self._busy_ms += now_ms() - started_ms

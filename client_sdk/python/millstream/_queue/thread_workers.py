@@ -103,18 +103,16 @@ class ThreadWorkers(WorkerPool):
                     if deserializers is not None:
                         deserialize(job, deserializers)
                     result = handler(job)
-                    if sends.places:
-                        sends.wait()
                 finally:
                     self._may_interrupt = False
             except BaseException as error:  # noqa: BLE001 - SystemExit is raised by `process`
                 sends.places.clear()
                 self._raised(job, error)
             else:
-                if result is None:
+                if result is None and not sends.places:
                     job.accept()
                 else:
-                    self._returned(job, result)
+                    self._returned(job, result, sends)
             elapsed_ms = now_ms() - started_ms
             self._jobs += 1
             self._busy_ms += elapsed_ms

@@ -2,13 +2,16 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from millstream._client.durations import Duration, duration_ms
+from millstream._errors import MillstreamError
 from millstream._fetch.decode import Deserializers
 from millstream._handlers.checks import JOB_HANDLERS
 from millstream._handlers.retries import check_count
 from millstream._handlers.signals import Interrupted, ReceivedSignals
+from millstream._producer.handler_sends import HandlerSends
 from millstream._queue.handlers import fail
 from millstream._queue.job import Job
 from millstream._queue.session import QueueSession
@@ -32,6 +35,8 @@ class WorkerPool(ABC):
         self._deserializers = deserializers if any(deserializers) else None
         # The numbers of the workers that are not waiting.
         self._busy: set[int] = set()
+        # The jobs whose handlers have returned, but whose records are not acknowledged yet.
+        self._sending: set[Job] = set()
         # Totals for the prefetch. An update that is lost between threads does no harm.
         self._jobs = self._jobs_seen = 0
         self._busy_ms = self._busy_ms_seen = 0
@@ -42,8 +47,8 @@ class WorkerPool(ABC):
 
     @property
     def busy(self) -> int:
-        """The number of workers that are not waiting for a job."""
-        return len(self._busy)
+        """The number of workers that are not waiting, and of jobs that wait for their records."""
+        return len(self._busy) + len(self._sending)
 
     def take_times(self) -> tuple[int, int]:
         """Return the number of jobs finished since the last call, and their milliseconds."""
@@ -73,13 +78,29 @@ class WorkerPool(ABC):
         if not self._has_ended:
             self._session.stop()
 
-    def _returned(self, job: Job, result: object) -> None:
-        """Finish a job whose handler has returned something."""
-        if (error := JOB_HANDLERS.unfinished_work(result)) is None:
-            job.accept()
+    def _returned(self, job: Job, result: object, sends: HandlerSends) -> None:
+        """Finish a job whose handler has returned something, or has sent records. The worker does
+        not wait for them, so that the records of consecutive jobs share their batches."""
+        if result is None or (error := JOB_HANDLERS.unfinished_work(result)) is None:
+            if sends.places:
+                self._sending.add(job)
+                sends.when_done(partial(self._sent, job))
+            else:
+                job.accept()
         else:
+            sends.places.clear()
             self._stop_with(error)
             job.give_back()
+
+    def _sent(self, job: Job, error: MillstreamError | None) -> None:
+        """Finish a job whose records are done. This may run in a producer's thread."""
+        if error is None:
+            job.accept()
+        else:
+            fail(job, error, self._session.member.attempts_max)
+        self._sending.discard(job)
+        if not self._sending:
+            self._session.outbox.notify()
 
     def _raised(self, job: Job, error: BaseException) -> None:
         """Finish a job whose handler has raised an exception."""

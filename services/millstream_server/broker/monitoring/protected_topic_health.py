@@ -12,6 +12,7 @@ from millstream.shared.units.formats import format_duration
 from millstream.shared.wording import format_size
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import QUEUE_REGISTRATION_VERSION
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.default_protection import is_retention_chosen
 from millstream_metadata.topics.queue_retention import (
@@ -138,7 +139,7 @@ def missing_queue_findings(
 def unprotected_findings(
     image: Image, listing: pb.ListQueuesResponse, defaults: Mapping[str, str], may_name: MayName
 ) -> list[Finding]:
-    """Name the topics that need one of the settings, because a chosen retention applies."""
+    """Name the topics that need one of the settings, because no default protection applies."""
     texts = []
     wanted = {*_celery_topics(image), *_dead_letter_topics(image, listing)}
     for name, group_id, setting in sorted(wanted):
@@ -147,9 +148,12 @@ def unprotected_findings(
         named = group_ids(topic.configs, setting)
         settings = topic_config.settings(topic.configs, defaults)
         limit_ms, limit_bytes = settings.retention_limits
-        # A queue that starts to use such a topic is registered with it.
-        yields_to_queues = not is_retention_chosen(topic.configs, defaults)
-        if group_id in named or ((limit_ms is None or yields_to_queues) and limit_bytes is None):
+        if setting == QUEUES:  # Tasks may arrive long before a worker registers the queue.
+            is_kept = group_id in settings.default_protecting_queues
+        else:  # The first dead letter registers the queue.
+            can_register = image.metadata_version >= QUEUE_REGISTRATION_VERSION
+            is_kept = can_register and not is_retention_chosen(topic.configs, defaults)
+        if group_id in named or ((limit_ms is None or is_kept) and limit_bytes is None):
             continue
         names = QueueNames.of(group_id, name, may_name)
         records = "unfinished tasks" if setting == QUEUES else "waiting dead letters"

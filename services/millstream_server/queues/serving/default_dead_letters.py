@@ -29,7 +29,8 @@ class DefaultDeadLetters:
     def __init__(self, plane: MetadataPlane, topics: QueueTopics) -> None:
         self._plane = plane
         self._topics = topics
-        self._resume_s = 0.0
+        # By queue, so that one queue's failures do not keep the others from their topics.
+        self._resume_s: dict[str, float] = {}
 
     async def ensure(
         self, calls: QueueCalls, group_id: str, sources: Iterable[str], caller: Caller
@@ -37,7 +38,7 @@ class DefaultDeadLetters:
         """Set and create the missing dead-letter topics of a worker's topics. Raises ServiceError
         only if this node cannot serve the queue, because jobs can be processed without them."""
         now_s = asyncio.get_running_loop().time
-        if now_s() < self._resume_s:
+        if now_s() < self._resume_s.get(group_id, 0.0):
             return
         for source in calls.without_dead_letter_topic(group_id, sources):
             name = default_dead_letter_topic(source)
@@ -51,7 +52,8 @@ class DefaultDeadLetters:
                     await self._topics.create_dead_letters(request, caller)
             except ServiceError as error:
                 _log.warning("cannot create a dead-letter topic", topic=name, reason=error.message)
-                self._resume_s = now_s() + _RETRY_S
+                paused = {one: end_s for one, end_s in self._resume_s.items() if now_s() < end_s}
+                self._resume_s = paused | {group_id: now_s() + _RETRY_S}
                 return
             calls.add_dead_letter_topics(request)
 

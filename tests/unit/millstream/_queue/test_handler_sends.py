@@ -1,6 +1,7 @@
 """A job is accepted only after the records that its handler has sent are acknowledged."""
 
 import asyncio
+import threading
 
 import pytest
 
@@ -32,13 +33,45 @@ async def test_the_outcome_of_an_async_job_follows_its_records(error, outcome):
     assert [one.type for one in server.applied] == [outcome]
 
 
+def test_a_worker_runs_the_next_job_while_records_wait_for_their_batch():
+    server = ScriptedQueue()
+    server.add(*range(200))
+    batches = []
+    with server.blocking() as queue:
+
+        def handler(job):
+            if job.offset == 150:
+                batches.append(sent_batch())
+            elif job.offset == 199:
+                threading.Timer(0.05, batches[0].complete).start()
+                queue.stop()
+
+        queue.process(handler)
+    assert {one.type for one in server.applied} == {ACCEPT}
+    assert sorted(offset for one in server.applied for offset in one.offsets) == list(range(200))
+    assert 150 in server.applied[-1].offsets
+
+
 def test_a_failure_that_the_handler_has_received_does_not_fail_the_job():
+    errors = []
     with collected_sends() as sends:
         batch = sent_batch()
         batch.complete(FAILURE)
         assert batch.error_of(0) is FAILURE
-        sends.wait()
+        sends.when_done(errors.append)
         sends.add_runs([(batch, 1, range(2))])
-        with pytest.raises(TimedOutError):
-            sends.wait()
+        sends.when_done(errors.append)
+    assert errors == [None, FAILURE]
     assert current_sends() is None
+
+
+def test_a_failure_after_the_handler_fails_the_job_despite_a_delivery_callback():
+    errors = []
+    with collected_sends() as sends:
+        first, second = sent_batch(), sent_batch()
+        sends.when_done(errors.append)
+    first.claim(0, 1)
+    first.complete(FAILURE)
+    assert errors == []
+    second.complete()
+    assert errors == [FAILURE]

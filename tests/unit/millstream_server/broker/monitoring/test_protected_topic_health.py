@@ -7,7 +7,7 @@ from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.image import OFFSETS_TOPIC, SHARE_GROUPS_TOPIC
 from millstream_metadata.topics import topic_config
-from millstream_metadata.topics.default_protection import chosen_defaults
+from millstream_metadata.topics.default_protection import chosen_defaults, with_registrations
 from millstream_server.broker.monitoring.protected_topic_health import (
     missing_queue_findings,
     retained_findings,
@@ -107,7 +107,16 @@ def test_waiting_dead_letters_need_the_setting_only_under_a_chosen_retention():
     image = image_with({"failed": {}})
     queue = pb.Queue(group_id="senders", dead_letter_backlogs=[{"topic": "failed", "waiting": 1}])
     assert commands(image, queue) == ["failed --set retention.dead.letter.queues=senders`"]
-    assert commands(image, queue, defaults={}) == []
+    assert commands(replace(image, metadata_version=18), queue, defaults={}) == []
+    assert commands(replace(image, metadata_version=17), queue, defaults={}) != []
+
+
+def test_the_default_retention_endangers_a_topic_of_celery_that_no_worker_has_read():
+    image = image_with({"shop-bindings": {}, "shop.emails": {}})
+    assert commands(image, defaults={}) == ["shop.emails --set retention.queues=shop`"]
+    topic = image.topic("shop.emails")
+    read = replace(topic, configs=with_registrations(topic.configs, ["shop"], []))
+    assert commands(replace(image, topics={**image.topics, read.topic_id: read}), defaults={}) == []
 
 
 def test_each_topic_of_celery_without_protection_gets_its_command():
