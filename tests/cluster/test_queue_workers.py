@@ -97,6 +97,42 @@ def jobs(cluster) -> Jobs:
     return Jobs(cluster.bootstrap_servers)
 
 
+def test_jobs_wait_for_their_lingering_records_but_the_worker_does_not(jobs):
+    jobs.send("first", "second", "last")
+    results = Jobs(jobs.address)
+    options = {"linger_ms": 3_600_000, "delivery_timeout_ms": 7_200_000}
+    starts = []
+    with Producer(bootstrap_servers=jobs.address, **options) as producer, jobs.consumer() as queue:
+
+        def handler(job):
+            producer.send(results.name, job.value)
+            if job.value == b"last":
+                starts.append(jobs.describe().partitions[0].start_offset)
+                producer.flush()
+                queue.stop()
+
+        queue.process(handler)
+    assert [*starts, jobs.describe().partitions[0].start_offset] == [0, 3]
+
+
+def test_records_of_an_aborted_transaction_do_not_fail_the_job(cluster, jobs):
+    jobs.send("work")
+    results = Jobs(cluster.bootstrap_servers)
+    options = {"transactional_id": jobs.name, "linger_ms": 60_000, "delivery_timeout_ms": 120_000}
+    with Producer(bootstrap_servers=jobs.address, **options) as producer, jobs.consumer() as queue:
+
+        def handler(_job):
+            queue.stop()
+            with suppress(ValueError), producer.transaction():
+                producer.send(results.name, "first try")
+                raise ValueError
+            with producer.transaction():
+                producer.send(results.name, "second try")
+
+        queue.process(handler)
+    assert jobs.describe().partitions[0].start_offset == 1
+
+
 def test_a_failing_job_becomes_a_dead_letter_with_its_error(jobs):
     jobs.send("bad", key="k", headers={"trace": "1", "empty": None})
     attempts = []

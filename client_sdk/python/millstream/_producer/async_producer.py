@@ -227,7 +227,7 @@ class AsyncProducer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
-        if (of_handler := current_sends()) is not None:
+        if (of_handler := current_sends()) is not None and not self._config.transactional_id:
             of_handler.add(place)
         receipt = AsyncReceipt(place)
         if self._yield_to_loop:
@@ -267,7 +267,7 @@ class AsyncProducer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
-        if (of_handler := current_sends()) is not None:
+        if (of_handler := current_sends()) is not None and not self._config.transactional_id:
             of_handler.add(place)
         return AsyncReceipt(place)
 
@@ -335,7 +335,7 @@ class AsyncProducer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
-        if (of_handler := current_sends()) is not None:
+        if (of_handler := current_sends()) is not None and not self._config.transactional_id:
             of_handler.add_runs(receipts.runs)
         await asyncio.sleep(0)  # The event loop sends the full batches.
         return receipts

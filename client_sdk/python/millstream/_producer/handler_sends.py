@@ -1,7 +1,8 @@
 """Collects the records that the handler of a job sends, from any producer.
 
 A job is accepted only once these records are acknowledged. Otherwise a failed delivery, or a crash
-while the records are buffered, would lose the job's result.
+while the records are buffered, would lose the job's result. The records of a transaction are left
+out, because its commit reports their failures, and a handler may abort it and begin another.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator

@@ -208,7 +208,7 @@ class Producer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
-        if (of_handler := current_sends()) is not None:
+        if (of_handler := current_sends()) is not None and not self._config.transactional_id:
             of_handler.add(place)
         return Receipt(place)
 
@@ -265,7 +265,7 @@ class Producer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
-        if (of_handler := current_sends()) is not None:
+        if (of_handler := current_sends()) is not None and not self._config.transactional_id:
             of_handler.add(place)
 
     def send_many(
@@ -295,7 +295,7 @@ class Producer(UnsupportedProducerNames):
         except BaseException as error:
             sends.fail(error)
             raise
-        if (of_handler := current_sends()) is not None:
+        if (of_handler := current_sends()) is not None and not self._config.transactional_id:
             of_handler.add_runs(receipts.runs)
         return receipts
 

@@ -45,6 +45,8 @@ _LEAVE_MS = 3_000
 _SILENT_MS = 1_000
 # How often a consumer asks for a topic that the metadata does not show, in case that is outdated.
 _MISSING_MS = 5_000
+# So many jobs may wait for their handlers' records without delaying the next jobs.
+_SENDING_JOBS_MAX = 32
 # The supported release whose coordinators give a queue no dead-letter topic by themselves.
 _DISCARDING_RELEASE = "0.7."
 
@@ -58,6 +60,10 @@ class Workers(Protocol):
     @property
     def busy(self) -> int:
         """The number of workers that are not waiting for a job."""
+
+    @property
+    def sending(self) -> int:
+        """The number of jobs that only wait for the records that their handlers have sent."""
 
     def take_times(self) -> tuple[int, int]:
         """Return the number of jobs finished since the last call, and their milliseconds."""
@@ -332,8 +338,9 @@ class QueueSession:
             if member.stalls != stalls or member.attempts_max == 1:
                 stalls = member.stalls
                 prefetch.reset()
+            sending = 0 if member.attempts_max == 1 else min(workers.sending, _SENDING_JOBS_MAX)
             # A handler may report the outcome itself, and continue to run.
-            held = max(member.open_count, workers.busy)
+            held = max(member.open_count - sending, workers.busy)
             if self._receiving is None and (wanted := prefetch.wanted(held, member.job_bytes)):
                 self._start_receiving(wanted, _POLL_MS)
             await self._changed(NEVER)
@@ -343,7 +350,8 @@ class QueueSession:
         deadline_ms = self.now_ms() + workers.shutdown_ms
 
         def is_over() -> bool:
-            return self.is_hurried or not workers.busy or self.now_ms() >= deadline_ms
+            is_idle = not (workers.busy or workers.sending)
+            return self.is_hurried or is_idle or self.now_ms() >= deadline_ms
 
         try:
             await self._stop_receiving()
@@ -354,7 +362,7 @@ class QueueSession:
                 _log.warning(
                     "stopping: waiting up to %g s for the running jobs (%d)",
                     workers.shutdown_ms / 1000,
-                    workers.busy,
+                    workers.busy + workers.sending,
                 )
                 await self._wait(is_over, deadline_ms)
             self.member.leave(is_shutdown=True)

@@ -47,8 +47,13 @@ class WorkerPool(ABC):
 
     @property
     def busy(self) -> int:
-        """The number of workers that are not waiting, and of jobs that wait for their records."""
-        return len(self._busy) + len(self._sending)
+        """The number of workers that are not waiting for a job."""
+        return len(self._busy)
+
+    @property
+    def sending(self) -> int:
+        """The number of jobs that only wait for the records that their handlers have sent."""
+        return len(self._sending)
 
     def take_times(self) -> tuple[int, int]:
         """Return the number of jobs finished since the last call, and their milliseconds."""

@@ -35,21 +35,19 @@ async def test_the_outcome_of_an_async_job_follows_its_records(error, outcome):
 
 def test_a_worker_runs_the_next_job_while_records_wait_for_their_batch():
     server = ScriptedQueue()
-    server.add(*range(200))
+    server.add(*range(2))
     batches = []
     with server.blocking() as queue:
 
         def handler(job):
-            if job.offset == 150:
+            if job.offset == 0:
                 batches.append(sent_batch())
-            elif job.offset == 199:
+            else:
                 threading.Timer(0.05, batches[0].complete).start()
                 queue.stop()
 
         queue.process(handler)
-    assert {one.type for one in server.applied} == {ACCEPT}
-    assert sorted(offset for one in server.applied for offset in one.offsets) == list(range(200))
-    assert 150 in server.applied[-1].offsets
+    assert sorted(server.offsets(ACCEPT)) == [0, 1]
 
 
 def test_a_failure_that_the_handler_has_received_does_not_fail_the_job():
