@@ -59,7 +59,7 @@ def test_a_tenant_selects_the_topic(address, tenant, topic):
     assert [hit.topic for hit in hits(address, f"of={tenant}")] == [topic]
 
 
-@pytest.mark.parametrize("tenant", ["a|b", "a b", "*", "a.failed"])
+@pytest.mark.parametrize("tenant", ["a|b", "a b", "*", "a.failed", "failed"])
 def test_a_tenant_that_names_no_single_topic_is_rejected(address, tenant):
     assert push(address, as_json(({}, [(NOW, "a")])), {"X-Scope-OrgID": tenant})[0] == 400
 

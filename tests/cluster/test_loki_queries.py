@@ -234,6 +234,7 @@ def test_using_topic_after_a_parser_gives_a_warning(grafana, route, query, warns
         ("push/loki/api/v1/push", {}, 404, "only the broker's address"),
         ("labels", {"headers": {"X-Scope-OrgID": "|team"}}, 400, "X-Scope-OrgID"),
         ("labels", {"headers": {"X-Scope-OrgID": "team.failed"}}, 400, "dead letters"),
+        ("labels", {"headers": {"X-Scope-OrgID": "failed"}}, 400, "dead letters"),
         ("labels", {"headers": {"X-Scope-OrgID": "a|" * 1000 + "a"}}, 400, "1000 tenants"),
         ("rules", {}, 404, "Grafana-managed"),
     ],

@@ -17,13 +17,14 @@ def names_tenant(header: str) -> bool:
 
 def topic_of_tenant(tenant: str) -> str:
     """Return the only topic that a tenant writes and reads. Raises ServiceError."""
-    if tenant.endswith(DEAD_LETTER_SUFFIX):
+    topic = TENANT_PREFIX + tenant if names_tenant(tenant) else DEFAULT_TENANT_TOPIC
+    if topic.endswith(DEAD_LETTER_SUFFIX):
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            f"X-Scope-OrgID: a tenant cannot end in {DEAD_LETTER_SUFFIX}, because that topic holds "
-            "the dead letters of another tenant",
+            f"X-Scope-OrgID: rename this tenant, because a topic that ends in {DEAD_LETTER_SUFFIX} "
+            "holds the dead letters of another tenant",
         )
-    return TENANT_PREFIX + tenant if names_tenant(tenant) else DEFAULT_TENANT_TOPIC
+    return topic
 
 
 def tenant_of_topic(topic: str) -> str:
