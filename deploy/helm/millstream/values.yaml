@@ -163,7 +163,7 @@ provisioning:
   parsers: []
   # Each has a name, topics, and one action, as in `millstream policy create`: mask, fields or regexes, optionally with `hash: true`;
   # `drop: true`; or `sample: 10%`. Optional: where. Such as {name: secrets, topics: "@logs", mask: [email, bearer-token]}.
-  # Lines that arrive before the Job has run are stored unchanged. Senders that log in as one of the users cannot be that early.
+  # A new installation stores no line until the Job has applied them.
   policies: []
   # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
   alerts:

@@ -64,6 +64,8 @@ class ClusterConfig(Struct, frozen=True):
     chosen_retention_ms: int | None = None
     # Whether a missing topic is created on first use (auto.create.topics.enable).
     auto_create_topics: bool = False
+    # Whether the first topic needs a policy to exist (policies.await.enable).
+    awaits_policies: bool = False
     # The topics that hold logs, and whether a write creates them regardless of the above.
     log_topics: LogTopics = field(default_factory=LogTopics)
     # The part of this node's configuration that clients may read, by key.

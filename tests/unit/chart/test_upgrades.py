@@ -8,6 +8,7 @@ import pytest
 
 from millstream_server.node.config import NodeConfig
 from tests.cluster.kubelet.manifests import read_manifests
+from tests.helm.pod_rules import check_pods
 from tests.helm.rendering import NAMESPACE, CheckError, render_chart
 
 pytestmark = pytest.mark.slow
@@ -379,3 +380,15 @@ def test_a_release_that_recorded_no_placement_keeps_it_on_one_host(render_agains
                 "meta.helm.sh/release-namespace": NAMESPACE,
             }
         assert host_spreads(render_against([*kept, host()], "")) == {"node": mode}
+
+
+MASK = "provisioning.policies[0].name=a,provisioning.policies[0].topics=logs"
+MASK += ",provisioning.policies[0].mask[0]=jwt"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "awaits"), [(MASK, MASK, True), (TOPIC, MASK, False), (MASK, TOPIC, False)]
+)
+def test_only_a_release_that_began_with_policies_waits_for_them(upgrade, before, after, awaits):
+    configs = check_pods(upgrade(before, after)).values()
+    assert {config.policies_await_enable for config in configs} == {awaits}

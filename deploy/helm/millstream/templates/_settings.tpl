@@ -96,6 +96,12 @@ Takes (list ROOT WORKLOAD).
     {{- with $values.syslog.user }}{{ $_ = set $settings "syslog.user" (replace "$" "$$" .) }}{{ end -}}
   {{- end -}}
 {{- end -}}
+{{- if ($values.provisioning).policies -}}
+  {{- /* Only a new cluster waits for the Job, so an upgrade that adds the first policy restarts no pod. */ -}}
+  {{- if or $root.Release.IsInstall (hasKey (include "millstream.installed" . | fromJson).variables "MILLSTREAM_POLICIES__AWAIT__ENABLE") -}}
+    {{- $_ := set $settings "policies.await.enable" true -}}
+  {{- end -}}
+{{- end -}}
 {{- if $values.tls.enabled -}}
   {{- $_ := merge $settings (dict
     "tls.certificate.file" "/etc/millstream/tls/$(POD_NAME).crt"

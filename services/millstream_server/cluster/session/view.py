@@ -17,6 +17,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration, Subscriber, Unsubscribe
 from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.session.controller_client import ControllerClient
+from millstream_server.cluster.session.first_policy import check_first_policy
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_follower import ImageFollower
 from millstream_server.cluster.session.known_history import KnownHistory
@@ -140,6 +141,8 @@ class ClusterView:
     ) -> pb.ExecuteResponse:
         """Execute a write on the active controller. The partitions that it creates count against
         the caller's quota. Raises ServiceError."""
+        if self._config.awaits_policies:
+            check_first_policy(request, self.image)
         execute = partial(self._requests.execute, request, self._timeout_ms(timeout_ms), caller)
         if caller is None or not caller.account.limited:
             response = await execute()

@@ -339,6 +339,13 @@ class NodeConfig(BaseModel):
         "Create missing log topics when clients write to them, even if other topics are not "
         "created. If you set auto.create.topics.enable, its value becomes the default.",
     )
+    policies_await_enable: bool = _key(
+        "policies.await.enable",
+        False,
+        "A cluster without topics creates none until it has a policy, so that no early line is "
+        "stored unmasked. Senders retry meanwhile. The Helm chart sets it for a new installation "
+        "that declares policies.",
+    )
     log_topics: tuple[str, ...] = _key(
         "log.topics",
         tuple(name for name in _BROKER_DEFAULTS.log_topics.patterns if name != DEFAULT_TRACE_TOPIC),

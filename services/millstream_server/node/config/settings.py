@@ -216,6 +216,7 @@ def cluster_config(config: NodeConfig, topics: LogTopics) -> ClusterConfig:
             config.log_retention_ms if "log_retention_ms" in config.model_fields_set else None
         ),
         auto_create_topics=config.auto_create_topics_enable,
+        awaits_policies=config.policies_await_enable,
         log_topics=topics,
         node_settings=_node_settings(config),
         data_dir=config.data_dir,
