@@ -268,6 +268,30 @@ def test_a_new_credential_shows_every_grant_that_its_name_has(run, command):
     assert len(json.loads(quiet.out)["existingAcls"]) == 2
 
 
+def test_the_sdk_shows_the_grants_that_a_new_credential_has(run, admin, caplog):
+    run("acl deny scion read --topic secrets")
+    run("acl allow other read --topic orders")
+    grant = Acl("User:scion", "READ", "TOPIC", "salaries")
+    [grant] = admin.create_acls([grant])
+    with caplog.at_level("WARNING", "millstream"):
+        for _ in range(2):
+            admin.alter_user("scion", password="a long enough password")
+    [warning] = (message for message in caplog.messages if "scion" in message)
+    assert warning.endswith(str([grant]))
+    assert admin.create_token("scion").existing_grants == (grant,)
+
+
+def test_a_source_loses_the_grants_of_a_deleted_user(admin, secured):
+    grant = Acl("User:pat", "READ", "TOPIC", "salaries")
+    admin.create_acls([grant], source="shop")
+    token = admin.create_token("pat")
+    assert admin.delete_user("pat") == [token.info.token_id]
+    listed = secured.admin.security.ListAcls(security_pb.ListAclsRequest())
+    assert not listed.acls
+    admin.create_acls([grant])
+    assert admin.delete_acls([AclFilter()], source="shop") == []
+
+
 def test_an_impossible_denial_is_rejected_and_a_stored_one_is_reported(run, admin, monkeypatch):
     denial = Acl("User:*", "READ", "TOPIC", "logs.shop, shop.orders", permission="DENY")
     with pytest.raises(InvalidRequestError, match="one ACL for each topic"):

@@ -816,9 +816,11 @@ func (x *AlterUserRequest) GetDeletedMechanisms() []ScramMechanism {
 type AlterUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True if the user had no password before.
-	Created       bool `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Created bool `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
+	// If the user is new: the ALLOW ACLs that already have the user's name, or `User:*`.
+	ExistingGrants []*Acl `protobuf:"bytes,2,rep,name=existing_grants,json=existingGrants,proto3" json:"existing_grants,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlterUserResponse) Reset() {
@@ -856,6 +858,13 @@ func (x *AlterUserResponse) GetCreated() bool {
 		return x.Created
 	}
 	return false
+}
+
+func (x *AlterUserResponse) GetExistingGrants() []*Acl {
+	if x != nil {
+		return x.ExistingGrants
+	}
+	return nil
 }
 
 // The request of `DeleteUser`.
@@ -1573,9 +1582,11 @@ type CreateTokenResponse struct {
 	// The new token.
 	Token *Token `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The text that a client sends as `Authorization: Bearer SECRET`.
-	Secret        string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The ALLOW ACLs that already have the user's name, or `User:*`.
+	ExistingGrants []*Acl `protobuf:"bytes,3,rep,name=existing_grants,json=existingGrants,proto3" json:"existing_grants,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateTokenResponse) Reset() {
@@ -1620,6 +1631,13 @@ func (x *CreateTokenResponse) GetSecret() string {
 		return x.Secret
 	}
 	return ""
+}
+
+func (x *CreateTokenResponse) GetExistingGrants() []*Acl {
+	if x != nil {
+		return x.ExistingGrants
+	}
+	return nil
 }
 
 // The request of `RevokeToken`.
@@ -2767,9 +2785,10 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\bpassword\x18\x02 \x01(\tB\x03\x80\x01\x01R\bpassword\x12H\n" +
 	"\x10salted_passwords\x18\x03 \x03(\v2\x1d.millstream.v1.SaltedPasswordR\x0fsaltedPasswords\x12L\n" +
-	"\x12deleted_mechanisms\x18\x04 \x03(\x0e2\x1d.millstream.v1.ScramMechanismR\x11deletedMechanisms\"-\n" +
+	"\x12deleted_mechanisms\x18\x04 \x03(\x0e2\x1d.millstream.v1.ScramMechanismR\x11deletedMechanisms\"j\n" +
 	"\x11AlterUserResponse\x12\x18\n" +
-	"\acreated\x18\x01 \x01(\bR\acreated\"'\n" +
+	"\acreated\x18\x01 \x01(\bR\acreated\x12;\n" +
+	"\x0fexisting_grants\x18\x02 \x03(\v2\x12.millstream.v1.AclR\x0eexistingGrants\"'\n" +
 	"\x11DeleteUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"w\n" +
 	"\x12DeleteUserResponse\x12*\n" +
@@ -2814,10 +2833,11 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x1f\n" +
 	"\vlifetime_ms\x18\x03 \x01(\x04R\n" +
-	"lifetimeMs\"^\n" +
+	"lifetimeMs\"\x9b\x01\n" +
 	"\x13CreateTokenResponse\x12*\n" +
 	"\x05token\x18\x01 \x01(\v2\x14.millstream.v1.TokenR\x05token\x12\x1b\n" +
-	"\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01R\x06secret\"/\n" +
+	"\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01R\x06secret\x12;\n" +
+	"\x0fexisting_grants\x18\x03 \x03(\v2\x12.millstream.v1.AclR\x0eexistingGrants\"/\n" +
 	"\x12RevokeTokenRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\"\x15\n" +
 	"\x13RevokeTokenResponse\"\x13\n" +
@@ -3021,69 +3041,71 @@ var file_millstream_v1_security_service_proto_depIdxs = []int32{
 	0,  // 6: millstream.v1.SaltedPassword.mechanism:type_name -> millstream.v1.ScramMechanism
 	10, // 7: millstream.v1.AlterUserRequest.salted_passwords:type_name -> millstream.v1.SaltedPassword
 	0,  // 8: millstream.v1.AlterUserRequest.deleted_mechanisms:type_name -> millstream.v1.ScramMechanism
-	30, // 9: millstream.v1.DeleteUserResponse.deleted_acls:type_name -> millstream.v1.Acl
-	0,  // 10: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
-	18, // 11: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
-	19, // 12: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
-	20, // 13: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
-	21, // 14: millstream.v1.ListUsersResponse.provider_accounts:type_name -> millstream.v1.ProviderAccount
-	23, // 15: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
-	23, // 16: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
-	1,  // 17: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
-	2,  // 18: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
-	3,  // 19: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
-	4,  // 20: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
-	30, // 21: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
-	30, // 22: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
-	30, // 23: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
-	30, // 24: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
-	30, // 25: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
-	30, // 26: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
-	37, // 27: millstream.v1.ListAclsResponse.adopted_grants:type_name -> millstream.v1.AdoptedGrant
-	30, // 28: millstream.v1.AdoptedGrant.acl:type_name -> millstream.v1.Acl
-	3,  // 29: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
-	1,  // 30: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
-	30, // 31: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
-	40, // 32: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
-	46, // 33: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
-	40, // 34: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
-	47, // 35: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
-	41, // 36: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
-	5,  // 37: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
-	7,  // 38: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
-	11, // 39: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
-	13, // 40: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
-	15, // 41: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
-	17, // 42: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
-	24, // 43: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
-	26, // 44: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
-	28, // 45: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
-	31, // 46: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
-	33, // 47: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
-	35, // 48: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
-	38, // 49: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
-	42, // 50: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
-	44, // 51: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
-	6,  // 52: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
-	9,  // 53: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
-	12, // 54: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
-	14, // 55: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
-	16, // 56: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
-	22, // 57: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
-	25, // 58: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
-	27, // 59: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
-	29, // 60: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
-	32, // 61: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
-	34, // 62: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
-	36, // 63: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
-	39, // 64: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
-	43, // 65: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
-	45, // 66: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
-	52, // [52:67] is the sub-list for method output_type
-	37, // [37:52] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	30, // 9: millstream.v1.AlterUserResponse.existing_grants:type_name -> millstream.v1.Acl
+	30, // 10: millstream.v1.DeleteUserResponse.deleted_acls:type_name -> millstream.v1.Acl
+	0,  // 11: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
+	18, // 12: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
+	19, // 13: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
+	20, // 14: millstream.v1.ListUsersResponse.provider_users:type_name -> millstream.v1.ProviderUser
+	21, // 15: millstream.v1.ListUsersResponse.provider_accounts:type_name -> millstream.v1.ProviderAccount
+	23, // 16: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
+	30, // 17: millstream.v1.CreateTokenResponse.existing_grants:type_name -> millstream.v1.Acl
+	23, // 18: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
+	1,  // 19: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
+	2,  // 20: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
+	3,  // 21: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
+	4,  // 22: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
+	30, // 23: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
+	30, // 24: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
+	30, // 25: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
+	30, // 26: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
+	30, // 27: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
+	30, // 28: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
+	37, // 29: millstream.v1.ListAclsResponse.adopted_grants:type_name -> millstream.v1.AdoptedGrant
+	30, // 30: millstream.v1.AdoptedGrant.acl:type_name -> millstream.v1.Acl
+	3,  // 31: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
+	1,  // 32: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
+	30, // 33: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
+	40, // 34: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
+	46, // 35: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
+	40, // 36: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
+	47, // 37: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
+	41, // 38: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
+	5,  // 39: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
+	7,  // 40: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
+	11, // 41: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
+	13, // 42: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
+	15, // 43: millstream.v1.SecurityService.UnbindUsers:input_type -> millstream.v1.UnbindUsersRequest
+	17, // 44: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
+	24, // 45: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
+	26, // 46: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
+	28, // 47: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
+	31, // 48: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
+	33, // 49: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
+	35, // 50: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
+	38, // 51: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
+	42, // 52: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
+	44, // 53: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
+	6,  // 54: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
+	9,  // 55: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
+	12, // 56: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
+	14, // 57: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
+	16, // 58: millstream.v1.SecurityService.UnbindUsers:output_type -> millstream.v1.UnbindUsersResponse
+	22, // 59: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
+	25, // 60: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
+	27, // 61: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
+	29, // 62: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
+	32, // 63: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
+	34, // 64: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
+	36, // 65: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
+	39, // 66: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
+	43, // 67: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
+	45, // 68: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
+	54, // [54:69] is the sub-list for method output_type
+	39, // [39:54] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_security_service_proto_init() }

@@ -851,8 +851,8 @@ class AsyncAdmin:
     async def alter_user(self, name: str, *, password: str) -> bool:
         """Create a user or change the user's password. Return True if the user is new.
 
-        Connections that used the old password lose access. The call is not retried after an
-        indeterminate error.
+        A warning in the log lists the grants that a new user's name already has. Connections that
+        used the old password lose access. The call is not retried after an indeterminate error.
         """
         return await _security.alter_user(self._operation(), name, password)
 

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
 
@@ -21,10 +22,13 @@ from millstream._admin.security_types import (
 )
 from millstream._client import methods
 from millstream._client.config_values import in_unit
-from millstream._errors import InvalidConfigError, InvalidRequestError
+from millstream._errors import InvalidConfigError, InvalidRequestError, PermissionDeniedError
+from millstream._loggers import get_logger
 from millstream.shared.secrets import is_utf8
 from millstream.shared.units import unit_of
 from millstream.v1 import security_service_pb2 as pb
+
+_log = get_logger("millstream")
 
 # The fields of an ACL that are enums, with the prefix of their values.
 _ENUMS: Mapping[str, tuple[Any, str]] = {
@@ -83,12 +87,19 @@ async def alter_user(operation: Operation, name: str, password: str) -> bool:
     if not isinstance(password, str) or not is_utf8(password):
         raise InvalidRequestError("the password must be a string that is valid UTF-8")
     request = pb.AlterUserRequest(name=name, password=password)
-    return (await operation.call(methods.ALTER_USER, request)).created
+    response = await operation.call(methods.ALTER_USER, request)
+    if grants := [_acl(acl) for acl in response.existing_grants]:
+        _log.warning("the new user %r already has these grants: %s", name, grants)
+    return response.created
 
 
 async def delete_user(operation: Operation, name: str) -> list[str]:
     """Delete the credentials and grants of a user, and return the ids of the revoked tokens."""
     response = await operation.call(methods.DELETE_USER, pb.DeleteUserRequest(name=name))
+    if not response.deleted_acls:  # A node of version 0.7.0 keeps the grants.
+        grants = AclFilter(principal=f"User:{name}", permission="ALLOW")
+        with suppress(PermissionDeniedError):  # The caller has deleted their own user.
+            await delete_acls(operation, [grants], "", validate_only=False)
     return list(response.revoked_token_ids)
 
 
@@ -142,7 +153,8 @@ async def create_token(
         user=user, description=description, lifetime_ms=math.ceil(lifetime_ms or 0)
     )
     response = await operation.call(methods.CREATE_TOKEN, request)
-    return CreatedToken(_token(response.token), response.secret)
+    grants = tuple(map(_acl, response.existing_grants))
+    return CreatedToken(_token(response.token), response.secret, grants)
 
 
 async def revoke_token(operation: Operation, token_id: str) -> None:

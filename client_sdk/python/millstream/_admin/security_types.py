@@ -85,10 +85,14 @@ class TokenInfo:
 
 @dataclass(frozen=True, slots=True)
 class CreatedToken:
-    """A new API token. Clients pass ``secret`` as ``token``. It cannot be retrieved later."""
+    """A new API token. Clients pass ``secret`` as ``token``. It cannot be retrieved later.
+
+    ``existing_grants`` are the grants that the token gets from its user name, or from "User:*".
+    """
 
     info: TokenInfo
     secret: str = field(repr=False)
+    existing_grants: tuple["Acl", ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

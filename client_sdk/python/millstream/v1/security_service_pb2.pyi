@@ -439,16 +439,22 @@ class AlterUserResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CREATED_FIELD_NUMBER: _builtins.int
+    EXISTING_GRANTS_FIELD_NUMBER: _builtins.int
     created: _builtins.bool
     """True if the user had no password before."""
+    @_builtins.property
+    def existing_grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___Acl]:
+        """If the user is new: the ALLOW ACLs that already have the user's name, or `User:*`."""
+
     def __init__(
         self,
         *,
         created: _builtins.bool = ...,
+        existing_grants: _abc.Iterable[Global___Acl] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "existing_grants", b"existing_grants"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -818,21 +824,27 @@ class CreateTokenResponse(_message.Message):
 
     TOKEN_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
+    EXISTING_GRANTS_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     """The text that a client sends as `Authorization: Bearer SECRET`."""
     @_builtins.property
     def token(self) -> Global___Token:
         """The new token."""
 
+    @_builtins.property
+    def existing_grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___Acl]:
+        """The ALLOW ACLs that already have the user's name, or `User:*`."""
+
     def __init__(
         self,
         *,
         token: Global___Token | None = ...,
         secret: _builtins.str = ...,
+        existing_grants: _abc.Iterable[Global___Acl] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["existing_grants", b"existing_grants", "secret", b"secret", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -125,7 +125,10 @@ class SecurityServicer:
             for mechanism in (scram.HASH_NAMES if request.password else ())
         }
         await self.commit(changes.user_change(state, request, hashed), caller)
-        return pb.AlterUserResponse(created=not state.has_password(request.name))
+        if state.has_password(request.name):
+            return pb.AlterUserResponse()
+        grants = changes.existing_grants(state, request.name)
+        return pb.AlterUserResponse(created=True, existing_grants=grants)
 
     async def delete_user(
         self, request: pb.DeleteUserRequest, caller: Caller
@@ -190,7 +193,11 @@ class SecurityServicer:
         )
         caller.add_to_audit({"token_id": token_id})
         await self.commit(change, caller)
-        return pb.CreateTokenResponse(token=change.tokens[0].token, secret=secret)
+        return pb.CreateTokenResponse(
+            token=change.tokens[0].token,
+            secret=secret,
+            existing_grants=changes.existing_grants(state, request.user),
+        )
 
     async def revoke_token(
         self, request: pb.RevokeTokenRequest, caller: Caller

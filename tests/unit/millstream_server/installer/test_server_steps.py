@@ -113,4 +113,6 @@ def test_a_deleted_first_user_differs_from_an_interrupted_run(tmp_path):
             assert creates_user("interrupted")
             admin.delete_user("admin")
             assert not creates_user("interrupted")
+            # Installed servers have this empty file, so its name must never change.
+            assert (tmp_path / "interrupted" / "has-had-users").read_bytes() == b""
             assert creates_user("new")

@@ -152,14 +152,16 @@ def delete(invocation: Invocation, name: _USER) -> None:
         is_caller = admin.describe_caller().principal in principals
         invocation.confirm(f"Delete {subject}?")
         revoked = admin.delete_user(name)
-        # A node that is not upgraded yet keeps the grants.
-        kept = _grants_of(admin, principals) if granted and not is_caller else []
+        is_incomplete = not is_caller and bool(
+            _grants_of(admin, principals) or _owns_items(admin, USER_PREFIX + name)
+        )
     output.note(f"deleted {subject}")
     if decision.allowed and decision.acl is None:
         output.warn(f"warning: remove {USER_PREFIX}{name} from super.users on every node")
-    if kept:
+    if is_incomplete:
         raise CommandError(
-            f"these grants remain; repeat the command when all nodes are upgraded:{acl_lines(kept)}"
+            f"a node that is not upgraded yet has kept some items or grants of {name}: "
+            "repeat the command when all nodes are upgraded"
         )
     output.show({"name": name, "revokedTokenIds": revoked, "deletedAcls": document(granted)})
 
