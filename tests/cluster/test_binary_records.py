@@ -323,7 +323,9 @@ def test_the_command_line_and_a_cluster_file_choose_to_pass(admin, client, topic
     assert "would match 1 of 1 line" in printed
     assert "matches 1 binary record" in printed
     assert not passes()
-    printed = run(client, "policy", "alter", "emails", "--pass-binary").stderr
+    assert run(client, "policy", "alter", "emails", "--pass-binary").returncode
+    assert not passes()
+    printed = run(client, "policy", "alter", "emails", "--pass-binary", "--yes").stderr
     assert printed.endswith("policy emails updated\n")
 
 

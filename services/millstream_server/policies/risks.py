@@ -105,8 +105,16 @@ def unmasking_risks(
     kept = _normalized_values(policy.mask)
     if lost := [value for value in _normalized_values(replaced.mask) if value not in kept]:
         yield f"will no longer mask: {listed_as_code(lost)}"
-    if left_topics and replaced.HasField("mask"):
+    if not replaced.HasField("mask"):
+        return
+    if left_topics:
         yield f"will no longer mask these topics: {listed_as_code(left_topics)}"
+    # Any other condition may omit lines that the replaced one selects.
+    where = policy.where.strip()
+    if policy.HasField("mask") and where not in ("", replaced.where.strip()):
+        yield f"will mask only the lines that match {as_code(where)}"
+    if policy.mask.pass_binary and not replaced.mask.pass_binary:
+        yield "will store binary records unmasked instead of rejecting them"
 
 
 def definition_warnings(policy: pb.Policy) -> Iterator[str]:

@@ -34,6 +34,8 @@ _FORMAT_STARTS = frozenset(bytes([byte]) for byte in (0x0A, *range(0xA0, 0xC0), 
 # These begin many lines, but also a pickle of protocol 0.
 _PICKLE_STARTS = frozenset((b"(", b"c"))
 _BINARY_STARTS = _LEADING_CONTROLS | _FORMAT_STARTS | _PICKLE_STARTS
+# These begin a dict of Python's marshal, all of whose lengths may read as whitespace or letters.
+_MARSHAL_STARTS = (b"{\xda", b"{\xfa", b"\xfb\xda", b"\xfb\xfa")
 # Log lines that only look like a schema's prefix: the zeros that a truncated file leaves (no schema
 # has the id 0), text after one or two stray zeros, and big-endian UTF-16.
 _TEXT_AFTER_ZERO = re.compile(rb"\0(?:\0{4}|[\0 -~][ -~]{3}|[ -~]\0[ -~]\0)")
@@ -79,7 +81,10 @@ def is_binary_header(name: bytes, value: bytes, *, is_log_topic: bool) -> bool:
 
 def has_binary(parts: Sequence[bytes]) -> bool:
     """True if the bytes of any part show that it is binary outside of log topics."""
-    return _has_control_bytes(b"".join(parts)) or any(
+    joined = b"".join(parts)
+    if not joined.isascii() and any(part.startswith(_MARSHAL_STARTS) for part in parts):
+        return True
+    return _has_control_bytes(joined) or any(
         part[:1] in _LEADING_CONTROLS or _has_format(part)
         for part in parts
         if part[:1] in _BINARY_STARTS
@@ -88,7 +93,8 @@ def has_binary(parts: Sequence[bytes]) -> bool:
 
 def has_controls(data: bytes) -> bool:
     """True if data is binary outside of log topics, whatever its format is."""
-    return data[:1] in _LEADING_CONTROLS or _has_control_bytes(data)
+    has_start = data[:1] in _LEADING_CONTROLS or data.startswith(_MARSHAL_STARTS)
+    return has_start or _has_control_bytes(data)
 
 
 def header_part(name: bytes) -> str:

@@ -12,7 +12,7 @@ from millstream_server.logs.masking.binary import TEXT_RUN, is_binary
 from millstream_server.logs.masking.binary_formats import strings_in
 from millstream_server.logs.masking.binary_names import BinaryNameFinder
 from millstream_server.logs.masking.binary_strings import BinaryStringFinder, is_json
-from millstream_server.logs.masking.expressions import Span
+from millstream_server.logs.masking.expressions import Span, span_at
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import (
     PASSES_MAX,
@@ -69,13 +69,18 @@ class BinaryMask:
         """Yield the names of secrets whose values cannot be located."""
         if not self._names or not self._names.hint.search(data) or is_json(data):
             return
-        texts: list[Span] = []
-        for start, end, is_text in _innermost_strings(data, 0, len(data), 0):
-            if is_text:
-                texts.append((start, end))
-            else:
+        parts = list(_innermost_strings(data, 0, len(data), 0))
+        for start, end, is_text in parts:
+            if not is_text:
                 yield from shifted(list(self._names.in_unknown_format(data[start:end])), start)
-        yield from self._names.among(data, texts)
+        yield from self._names.among(data, [part[:2] for part in parts if part[2]])
+        # Data may have a format by chance, whose strings then divide a name or cut off its value.
+        if parts != [(0, len(data), False)]:
+            spans = [part[:2] for part in parts]
+            for name in self._names.in_unknown_format(data):
+                around = span_at(spans, name.start)
+                if around is None or around[1] <= name.end:
+                    yield name
 
     def overwritten(self, data: bytes, find: Callable[[bytes], list[Finding]]) -> bytes:
         """Return data of the same size without secrets. ``find`` searches all of it as text."""

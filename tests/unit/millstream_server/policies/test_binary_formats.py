@@ -2,6 +2,7 @@
 valid. In any topic, it rejects binary data with the name of a secret."""
 
 import json
+import marshal
 import pickle
 import struct
 from random import Random
@@ -102,8 +103,14 @@ def text_pickle(members):
     return pickle.dumps(members, protocol=0)
 
 
+def java_strings(members):
+    items = [item for pair in encoded_pairs(members) for item in pair]
+    return b"\xac\xed\0\5" + b"".join(b"t" + len(item).to_bytes(2) + item for item in items)
+
+
 WITH_NAMES = [msgpack.encode, cbor, protobuf_map, avro_map, bson, bincode, pickle.dumps, nested]
-WITH_NAMES += [cbor_sequence, delimited, text_pickle]
+WITH_NAMES += [cbor_sequence, delimited, text_pickle, marshal.dumps, java_strings]
+WITH_UNKNOWN_FORMAT = [avro_map, bson, bincode, marshal.dumps, java_strings]
 
 
 def sent_and_stored(text):
@@ -251,10 +258,36 @@ def test_binary_data_with_a_secrets_name_is_rejected(name, encode, is_log_topic)
     assert fate(b"", mask, headers=[("h", data)], is_log_topic=is_log_topic) == "rejected"
 
 
+@pytest.mark.parametrize("encode", [delimited, avro_map, bson, marshal.dumps, java_strings])
+@pytest.mark.parametrize("name", ["token", "db_password", "the_database_password"])
+def test_a_name_is_rejected_whatever_the_lengths_around_it_read_as(name, encode):
+    for size in (1, 9, 16, 24, 25, 27, 29, 48):
+        assert fate(encode({name: "x" * size}), MaskRule("p", fields=(name,))) == "rejected"
+
+
 @pytest.mark.parametrize("encode", WITH_NAMES)
-def test_other_names_and_sentences_are_accepted(encode):
+def test_a_sentence_with_a_name_is_accepted_only_if_the_format_shows_its_end(encode):
+    data = encode({"user": "ann", "m": "password is wrong"})
+    assert fate(data) == ("rejected" if encode in WITH_UNKNOWN_FORMAT else (None, data, []))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        b"\0\0\0\0\0\0password reset failed",
+        b"8=FIX.4.4\x0135=5\x0158=Invalid password\x0110=062\x01",
+        "Ungültiges password für Jörg\a".encode("latin-1"),
+        b"\x1b[31mpassword\x1b[0m expired\b\b\b",
+    ],
+)
+def test_a_line_with_several_stray_bytes_may_mention_a_name(line):
+    assert fate(line) == (None, line, [])
+
+
+@pytest.mark.parametrize("encode", WITH_NAMES)
+def test_other_names_are_accepted(encode):
     mask = MaskRule("p", tuple(DETECTORS), ("account.pin",))
-    members = {"token_count": "7", "session": "short", "pin": "1", "m": "password is wrong"}
+    members = {"token_count": "7", "session": "short", "pin": "1"}
     assert fate(encode(members), mask) == (None, encode(members), [])
     assert fate(encode({"session": "k3madeUp7xq0zw5v1n8m", "a": "b"}), mask) == "rejected"
 

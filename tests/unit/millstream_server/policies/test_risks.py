@@ -72,3 +72,20 @@ def test_a_masked_field_with_the_prefix_of_a_query_gets_a_warning(prefix):
     policy = pb.Policy(mask={"fields": [f"{prefix}user.pin", "pin"]})
     [warning] = definition_warnings(policy)
     assert warning.endswith("write `user.pin`.")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "risk"),
+    [
+        ({}, {"where": "a=1"}, "only the lines that match `a=1`"),
+        ({"where": "a=1"}, {"where": "a=1 b=2"}, "only the lines that match `a=1 b=2`"),
+        ({"where": "a=1"}, {"where": "a=1 "}, None),
+        ({"where": "a=1"}, {}, None),
+        ({}, {"mask": {"pass_binary": True}}, "binary records unmasked"),
+        ({"mask": {"pass_binary": True}}, {"mask": {"pass_binary": True}}, None),
+        ({"mask": {"pass_binary": True}}, {}, None),
+    ],
+)
+def test_an_edit_that_masks_fewer_records_is_a_risk(old, new, risk):
+    replaced, policy = (pb.Policy(**{"mask": {}} | each) for each in (old, new))
+    assert [risk in each for each in unmasking_risks(policy, replaced, [])] == [True] * bool(risk)

@@ -83,7 +83,7 @@ def alter(
     """Change a policy, with the same preview as `create`.
 
     Each option replaces its previous value, and an empty value removes it. The command asks before
-    a mask loses a value or a topic. The policy keeps the key of its hashes. For example:
+    a mask covers less. The policy keeps the key of its hashes. For example:
 
         millstream policy alter secrets --mask email,bearer-token,jwt --regex ''
         millstream policy alter chatty --sample 1%
