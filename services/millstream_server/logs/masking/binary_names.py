@@ -46,15 +46,16 @@ class BinaryNameFinder:
             if name and self._is_secret(name, data, end, value_end):
                 yield Finding(start, end, data[start:end])
 
-    def in_unknown_format(self, data: bytes) -> Iterator[Finding]:
-        """Yield the names in data whose strings cannot be located."""
+    def anywhere(self, data: bytes, *, has_format: bool = False) -> Iterator[Finding]:
+        """Yield the names, whatever the strings are. Data that has a format is no log line."""
         hits = [hit.span() for hit in self.hint.finditer(data)]
         gaps = {*TEXT_RUN.split(data)} if hits else set()
         others = bytes({*b"".join(gaps)})
-        if len(others) <= 1 and others in CONTROL_BYTES:  # A stray byte, which may repeat
-            return
+        if not has_format and len(others) <= 1 and others in CONTROL_BYTES:
+            return  # This is a stray byte, which may repeat.
         # Gaps without control bytes may be letters in another encoding than UTF-8.
-        is_clearly_binary = sum(gap.translate(None, CONTROL_BYTES) != gap for gap in gaps) > 1
+        control_count = sum(gap.translate(None, CONTROL_BYTES) != gap for gap in gaps)
+        is_clearly_binary = has_format or control_count > 1
         # One name may begin with another, as ``pwd`` does with ``pw``.
         ends = {end for first, last in hits for end in range(first + 1, last + _SUFFIX_BYTES_MAX)}
         for end in sorted(end for end in ends if end <= len(data)):

@@ -72,12 +72,12 @@ class BinaryMask:
         parts = list(_innermost_strings(data, 0, len(data), 0))
         for start, end, is_text in parts:
             if not is_text:
-                yield from shifted(list(self._names.in_unknown_format(data[start:end])), start)
+                yield from shifted(list(self._names.anywhere(data[start:end])), start)
         yield from self._names.among(data, [part[:2] for part in parts if part[2]])
         # Data may have a format by chance, whose strings then divide a name or cut off its value.
         if parts != [(0, len(data), False)]:
             spans = [part[:2] for part in parts]
-            for name in self._names.in_unknown_format(data):
+            for name in self._names.anywhere(data, has_format=True):
                 around = span_at(spans, name.start)
                 if around is None or around[1] <= name.end:
                     yield name
