@@ -315,7 +315,7 @@ def test_the_command_line_and_a_cluster_file_choose_to_pass(admin, client, topic
 
     declared = {"name": "emails", "topics": topic, "mask": "email", "passBinary": True}
     (file := tmp_path / "cluster.yaml").write_text(json.dumps({"policies": [declared]}))
-    run(client, "cluster", "apply", str(file)).check_returncode()
+    run(client, "cluster", "apply", str(file), "--yes").check_returncode()
     assert passes()
     with Producer(**client) as producer:
         producer.send(topic, AVRO)
