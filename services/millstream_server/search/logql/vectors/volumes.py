@@ -11,9 +11,10 @@ from msgspec import json
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.loki.streams import TOPIC
+from millstream_server.runtime.text.tenants import TENANT_PREFIX
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, TENANT_PREFIX
+from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID
 from millstream_server.search.logql.series import Labels, Matrix
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.vectors.evaluation import evaluate
