@@ -331,11 +331,9 @@ class PartitionFeed:
         if topic is None:
             raise missing_dead_letter_topic(self.context.image(), self._group.group_id, self.topic)
         if not topic:
-            error = next(state.dead_records())[2]
             self.log.warning(
                 "a queue discarded failed records, because its dead-letter topic is set to none",
                 record_count=state.discard_dead(),
-                error=error,
             )
             return
         self.context.note_use(self._group.group_id, self.context.image().topic(topic))

@@ -27,9 +27,7 @@ from millstream_server.queues.state.slots import Part, Slots
 Counts = dict[int, int]
 
 LOCK_EXPIRED = "the lock expired: the worker died, lost its connection or took too long"
-# Further errors are shortened, so that an atomic batch stays within its size limit.
-_LONG_ERRORS_MAX = 1_000
-_SHORT_ERROR_BYTES = 100
+ERROR_NOT_KEPT = "the queue's coordinator changed before it wrote the error: see the worker's log"
 _NEVER = 1 << 62
 # Due records become ready in portions of this size, because the ready records are stored together.
 _DUE_PORTION = 500
@@ -310,10 +308,7 @@ class SharePartition:
         """Unlock records, and return those that have deliveries left. The others are dead."""
         counts = self._unlock(offsets)
         if dead := {offset: count for offset, count in counts.items() if count >= limit}:
-            size = (
-                ERROR_BYTES_MAX if len(self._dead.items) < _LONG_ERRORS_MAX else _SHORT_ERROR_BYTES
-            )
-            text = error.encode(errors="replace")[:size].decode(errors="ignore")
+            text = error.encode(errors="replace")[:ERROR_BYTES_MAX].decode(errors="ignore")
             self._dead.add(DeadRecords(dead, text))
             self.dead_count += len(dead)
             self.suspects.difference_update(dead)
@@ -546,6 +541,9 @@ def _lock_value(lock: Lock) -> bytes:
 
 
 def _dead_value(dead: DeadRecords) -> bytes:
+    """Encode dead records without the worker's error. It may quote a job, and neither masks nor
+    erasures reach the shard's log."""
+    error = LOCK_EXPIRED if dead.error == LOCK_EXPIRED else ERROR_NOT_KEPT
     return pb.DeadRecordsValue(
-        offsets=dead.counts, delivery_counts=dead.counts.values(), error=dead.error
+        offsets=dead.counts, delivery_counts=dead.counts.values(), error=error
     ).SerializeToString()

@@ -10,7 +10,7 @@ from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.clock.timeline import TOLERANCE_MS, ClockJump, Timeline
 from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.queues.state.partition import LOCK_EXPIRED
+from millstream_server.queues.state.partition import ERROR_NOT_KEPT, LOCK_EXPIRED
 from tests.fakes.queue_shard import GROUP, TOPIC, Queues, delivered, settle
 
 LOCK_MS = 30_000
@@ -262,16 +262,27 @@ async def test_the_last_failure_makes_a_dead_letter_with_its_error(queues):
     assert await queues.receive("a") == {}
 
 
-async def test_a_dead_record_survives_a_failover_until_its_copy_is_written(queues):
-    await queues.configure("failed")
-    queues.logs.takes_dead_letters = False
+@pytest.mark.parametrize("outcome", ["reject", "release"])
+async def test_a_workers_error_is_stored_only_in_the_dead_letter(queues, outcome):
+    await queues.configure("failed", share_delivery_count_limit=1)
     queues.send(1)
     await queues.receive("a")
+    await queues.acknowledge("a", outcome, [0], error="bounce from ann@example.com")
+    assert queues.logs.dead_letters == [(0, 1, "bounce from ann@example.com")]
+    assert b"ann@example.com" not in b"".join(queues.log.batches)
+
+
+async def test_a_dead_record_survives_a_failover_until_its_copy_is_written(queues):
+    await queues.configure("failed", share_delivery_count_limit=1)
+    queues.logs.takes_dead_letters = False
+    queues.send(2)
+    await queues.receive("a")
     await queues.acknowledge("a", "reject", [0], error="invalid")
+    await queues.pass_time(2 * LOCK_MS)
     queues.logs.takes_dead_letters = True
     await queues.fail_over()
     await queues.pass_time(500)
-    assert queues.logs.dead_letters == [(0, 1, "invalid")]
+    assert queues.logs.dead_letters == [(0, 1, ERROR_NOT_KEPT), (1, 1, LOCK_EXPIRED)]
     assert queues.state().unfinished_count == 0
 
 

@@ -6,6 +6,7 @@ from millstream_protocol.v1 import queue_record_pb2 as pb
 from millstream_server.backup.broker.restoring.queue_states import RestoredQueues
 from millstream_server.coordinator.shards.batches import records_batch, records_in
 from millstream_server.queues.state.group import ShareGroup
+from millstream_server.queues.state.partition import ERROR_NOT_KEPT
 from millstream_server.queues.state.records import QUEUE_CODEC
 from millstream_server.queues.state.settings import QueueConfig
 
@@ -47,7 +48,7 @@ def test_locked_records_become_ready_and_all_others_keep_their_states():
     group = restored(busy_group(), {TOPIC: [600]})
     state = group.partitions[KEY]
     assert (group.members, state.locked_count, state.ready) == ({}, 0, {2: 0})
-    assert list(state.dead_records()) == [(1, 1, "no route")]
+    assert list(state.dead_records()) == [(1, 1, ERROR_NOT_KEPT)]
     assert list(state.delayed.take_due(10_000, 1_000)) == list(range(3, 600))
     assert state.position == pb.SharePositionValue(next_offset=600, last_epoch=4, accepted=1)
     assert group.settings.delivery_count_limit == 7
