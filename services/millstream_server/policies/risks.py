@@ -13,6 +13,7 @@ from millstream.v1 import policy_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX
 from millstream_server.policies.definitions import condition_of, normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
+from millstream_server.policies.selected_levels import selected_error_levels
 from millstream_server.policies.topics import removes_lines
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.masked_values import masked_values
@@ -49,6 +50,8 @@ def risks_of(policy: pb.Policy, preview: pb.TestPolicyResponse) -> Iterator[str]
     if error_count := sum(counts.selected_error_lines for counts in preview.topics):
         part = f"{100 * share:g}% of " if is_sample else ""
         yield error_risk(error_count, part)
+    elif levels := selected_error_levels(policy.where):
+        yield f"selects the level {levels[0]}, so it would drop future error lines. {_KEEP_ERRORS}"
 
 
 def error_risk(error_count: int, part: str = "") -> str:

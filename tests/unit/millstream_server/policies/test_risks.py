@@ -37,6 +37,35 @@ def test_removing_more_than_half_of_a_topic_is_a_risk(policy, selected_lines, ri
     assert list(risks_of(policy, preview_of(selected_lines, 0))) == risks
 
 
+@pytest.mark.parametrize("action", [{"drop": {}}, {"sample": {"kept_share": 0.9}}])
+@pytest.mark.parametrize(
+    ("where", "level"),
+    [
+        ("level>=error", "ERROR"),
+        ("level>=warn service=shop", "ERROR"),
+        ("level=fatal", "CRITICAL"),
+        ("level===error", "ERROR"),
+        ("level=err*", "ERROR"),
+        ("level in (debug, error)", "ERROR"),
+        ("severity=error OR path=/health", "ERROR"),
+        ("NOT level<error", "ERROR"),
+        ("level!=error", "CRITICAL"),
+        ("level=debug", None),
+        ("level<error", None),
+        ("path=/health", None),
+        ("level=debug OR path=/health", None),
+        ("NOT level>=warning", None),
+        ("path=/health NOT level>=error", None),
+        ("level>=warning NOT level>=error", None),
+        ("(path=/health NOT level>=error) OR ping", None),
+    ],
+)
+def test_selecting_an_error_level_is_a_risk_without_stored_errors(action, where, level):
+    for preview in (preview_of(), preview_of(0)):
+        risks = risks_of(pb.Policy(where=where, **action), preview)
+        assert [f"the level {level}," in risk for risk in risks] == [True] * bool(level)
+
+
 def test_only_the_first_emptied_topics_are_named():
     risks = list(risks_of(DROP, preview_of(*[100] * 5)))
     assert risks[3:] == ["would also drop most lines of 2 other topics"]

@@ -149,6 +149,7 @@ def test_a_mask_is_created_although_no_line_can_be_counted(run, admin, monkeypat
         ("@logs --where level=info --drop", "would drop most lines"),
         ("@logs --sample 10%", "would drop most lines"),
         ("future --drop", "has no condition"),
+        ("future --where level>=error --drop", "would drop future error lines"),
     ],
 )
 def test_a_risky_policy_needs_a_confirmation(run, admin, arguments, risk):
