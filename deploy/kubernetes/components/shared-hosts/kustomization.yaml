@@ -1,5 +1,7 @@
 # Lets metadata nodes, and brokers, share a host if there are too few hosts. Losing that host can then lose data. In an overlay:
 #   components: [../../components/shared-hosts]
+# If a pod of a new cluster is already Pending, apply the overlay and then delete all pods of that cluster, because Kubernetes does not
+# update them while one is not ready.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
