@@ -190,6 +190,8 @@ def test_a_threshold_is_a_decimal_number():
         ("min.cleanable.dirty.ratio", "1.0", "1.0"),
         ("preallocate", "True", "true"),
         ("dead.letter.sources", "'2026_01'", "2026_01"),
+        ("retention.queues", "'007'", "007"),
+        ("retention.dead.letter.queues", "'True'", "True"),
     ],
 )
 def test_a_topic_setting_is_compared_in_its_stored_form(key, typed, stored):

@@ -13,6 +13,7 @@ from millstream_metadata.security.acls import normalized_host
 from millstream_metadata.security.principals import check_text
 from millstream_metadata.security_records import ITEMS_MAX
 from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
+from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES, QUEUES
 from millstream_protocol.errors import ServiceError
 from millstream_server.cli.commands.alerts.options import split
 from millstream_server.cli.commands.alerts.rule_file import RuleFile
@@ -28,6 +29,8 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import YamlMapping, parse_yaml
 
 _EXACT_FLOAT_MAX = 2**53
+# These list topics or queues, whose names may look like numbers, as 2026_01 does.
+_NAME_SETTINGS = (DEAD_LETTER_SOURCES_KEY.name, DEAD_LETTER_QUEUES, QUEUES)
 _Count = Annotated[int, Meta(ge=1, lt=2**31)]
 
 
@@ -63,7 +66,7 @@ class DeclaredTopic(YamlMapping, frozen=True):
 
 def _as_stored(setting: str, text: str) -> str:
     """Spell a value as brokers store it, so that an unchanged setting is not applied again."""
-    if setting == DEAD_LETTER_SOURCES_KEY.name:  # A topic may be named 2026_01.
+    if setting in _NAME_SETTINGS:
         return text
     if text.lower() in ("true", "false"):
         return text.lower()
