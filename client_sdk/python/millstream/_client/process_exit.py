@@ -61,6 +61,11 @@ class ExitHooks:
                 shutdown.connect(self._killed, weak=False)
         self._sigterm.install()
 
+    def watch_kill_again(self) -> None:
+        """Call this after restoring the previous SIGTERM handler, which hid as ``SIG_DFL``."""
+        if self._owners:
+            self._sigterm.install()
+
     def forget_kill(self, owner: object) -> None:
         """Undo ``watch_kill``. After the last owner, SIGTERM has its default action again."""
         self._owners.discard(owner)

@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any
 
+from millstream._client.process_exit import exit_hooks
+
 # Programs such as `timeout` signal both a process and its group, which is one request to stop.
 _SAME_SIGNAL_MS = 500
 
@@ -70,6 +72,7 @@ def on_stop_signals(listener: Callable[[int], None], *, enabled: bool) -> Iterat
             _listeners.remove(listener)
         if not _listeners:
             _restore()
+            exit_hooks.watch_kill_again()
 
 
 def _is_default(handler: object) -> bool:

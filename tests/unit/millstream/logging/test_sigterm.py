@@ -60,6 +60,17 @@ def test_sigterm_kills_an_ordinary_program_after_its_lines_are_delivered(status_
     assert status_of(code) == -signal.SIGTERM
 
 
+def test_sigterm_still_delivers_the_lines_after_a_consumer_has_handled_the_signals(status_of):
+    code = """
+from millstream._handlers.signals import on_stop_signals
+with on_stop_signals(print, enabled=True):
+    pass
+threading.Thread(target=terminate).start()
+time.sleep(600)
+"""
+    assert status_of(code) == -signal.SIGTERM
+
+
 def test_sigterm_delivers_the_lines_of_a_program_with_gevent(status_of):
     pytest.importorskip("gevent")
     before = "from gevent import monkey\nmonkey.patch_all()"
