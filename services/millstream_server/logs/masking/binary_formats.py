@@ -1,7 +1,7 @@
-"""Finds the strings in MessagePack, CBOR, Protobuf and pickles, without a schema. No I/O.
+"""Finds the strings and integers in MessagePack, CBOR, Protobuf and pickles, without a schema.
 
 Data has one of these formats only if it is exactly one valid item or message, or a sequence of
-maps. Its size may precede it.
+maps. Its size may precede it. No I/O.
 """
 
 import re
@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import pairwise
 from pickletools import genops
+from typing import NamedTuple
 
 from millstream.shared.varints import read_varint
 from millstream_server.logs.masking.expressions import Span
@@ -25,6 +26,8 @@ _PACKED_LENGTHS = {
 _PACKED_SIZES = {0xC0: 0, 0xC2: 0, 0xC3: 0} | dict(
     zip(range(0xCA, 0xD9), (4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17), strict=True)
 )
+_PACKED_LONGS = (0xCF, 0xD3)
+_CBOR_UNSIGNED = 0
 _CBOR_BYTES, _CBOR_TEXT, _CBOR_ARRAY, _CBOR_MAP, _CBOR_TAG = range(2, 7)
 _CBOR_INDEFINITE = 31
 _CBOR_BREAK = 0xFF
@@ -45,14 +48,52 @@ _PICKLED_STRINGS = {"unicodestringnl": (1, 1), "stringnl": (2, 2)} | {
     for size in (1, 4, 8)
 }
 _SIZE_BYTES = 4
+_LONG_MIN = 2**32
+#: An RE2 expression that matches all data with an integer of 14 to 16 digits, from 2**44 on.
+LONG_INTEGER_HINT = "|".join(
+    (
+        r"[\xcf\xd3\x1b]\x00[\x00-\x23]",  # MessagePack and CBOR
+        r"[\x80-\xff]{6}[\x01-\x7f]",  # A varint of Protobuf
+        r"(?s:.{6})(?:[\x10-\xff]\x00|(?s:.)[\x01-\x23])\x00",  # Its fixed64, after a tag
+        r"\x8a[\x06\x07]|[IL][0-9]{14}",  # Pickles
+    )
+)
 
-_Reader = Callable[[bytes, int], tuple[list[Span], int]]
+
+class LongInteger(NamedTuple):
+    """A positive integer of more than 32 bits, and the position of its encoding."""
+
+    start: int
+    end: int
+    value: int
+
+
+class Contents(NamedTuple):
+    """The items of some data that may be secrets, in ascending order."""
+
+    #: The contents of strings and byte strings. A nested message of Protobuf counts as one.
+    strings: list[Span]
+    integers: list[LongInteger]
+
+    def add_integer(self, start: int, end: int, value: int) -> None:
+        """Add an integer if it is long."""
+        if value >= _LONG_MIN:
+            self.integers.append(LongInteger(start, end, value))
+
+
+# Adds the items at a position to the contents, and returns their end.
+_Reader = Callable[[bytes, int, Contents], int]
 
 
 def strings_in(data: bytes, *, is_nested: bool = False) -> list[Span] | None:
-    """Return the ascending contents of all strings and byte strings, or None if the data has none
-    of the formats. A nested message of Protobuf counts as one string. ``is_nested`` is True for
-    the content of such a string."""
+    """Like ``contents_of``, for the strings alone."""
+    contents = contents_of(data, is_nested=is_nested)
+    return contents.strings if contents else None
+
+
+def contents_of(data: bytes, *, is_nested: bool = False) -> Contents | None:
+    """Return None if the data has none of the formats. ``is_nested`` is True for the content of a
+    string."""
     is_utf_8 = _is_utf_8(data)
     for start in _starts(data):
         readers: list[_Reader] = [_in_pickle] if _PICKLE_START.match(data, start) else []
@@ -62,9 +103,9 @@ def strings_in(data: bytes, *, is_nested: bool = False) -> list[Span] | None:
         readers.append(partial(_in_protobuf, is_likely=is_nested or not is_utf_8))
         for read in readers:
             with suppress(ValueError, IndexError):
-                strings, end = read(data, start)
-                if end == len(data):
-                    return strings
+                found = Contents([], [])
+                if read(data, start, found) == len(data):
+                    return found
     return None
 
 
@@ -86,28 +127,28 @@ def _starts(data: bytes) -> Iterator[int]:
 
 
 def _in_sequence(
-    read: _Reader, maps: Container[int], data: bytes, start: int
-) -> tuple[list[Span], int]:
+    read: _Reader, maps: Container[int], data: bytes, start: int, found: Contents
+) -> int:
     """Read one item, or as many maps as follow each other."""
-    strings, at = read(data, start)
+    at = read(data, start, found)
     while data[start] in maps and at < len(data) and data[at] in maps:
-        further, at = read(data, at)
-        strings += further
-    return strings, at
+        at = read(data, at, found)
+    return at
 
 
-def _in_pickle(data: bytes, start: int) -> tuple[list[Span], int]:
+def _in_pickle(data: bytes, start: int, found: Contents) -> int:
     """Only lists the operations, and runs none."""
-    operations = [(code.arg, start + (at or 0)) for code, _, at in genops(data[start:])]
-    strings = []
-    for (argument, first), (_, last) in pairwise(operations):
+    operations = [(code.arg, value, start + (at or 0)) for code, value, at in genops(data[start:])]
+    for (argument, value, first), (_, _, last) in pairwise(operations):
         if argument and (around := _PICKLED_STRINGS.get(argument.name)):
-            strings.append((first + around[0], last - around[1]))
-    return strings, operations[-1][1] + 1
+            found.strings.append((first + around[0], last - around[1]))
+        elif isinstance(value, int):
+            found.add_integer(first, last, value)
+    return operations[-1][2] + 1
 
 
-def _in_messagepack(data: bytes, at: int) -> tuple[list[Span], int]:
-    strings = []
+def _in_messagepack(data: bytes, at: int, found: Contents) -> int:
+    strings = found.strings
     is_string = data[at] in _PACKED_STRINGS
     pending_count = 1
     while pending_count:
@@ -126,18 +167,20 @@ def _in_messagepack(data: bytes, at: int) -> tuple[list[Span], int]:
             size, skipped = _PACKED_LENGTHS[kind]
             start = at + size + skipped
             strings.append((start, at := start + int.from_bytes(data[at : at + size])))
+        elif kind in _PACKED_LONGS:
+            start, at = at, at + _PACKED_SIZES[kind]
+            found.add_integer(start - 1, at, int.from_bytes(data[start:at]))
         elif kind == 0xC1:
             raise ValueError("this type is never used")
         else:
             at += _PACKED_SIZES.get(kind, 0)
     if is_string and not _is_utf_8(data[strings[0][0] :]):
         raise ValueError("this is text in another encoding")
-    return strings, at
+    return at
 
 
-def _in_cbor(data: bytes, at: int) -> tuple[list[Span], int]:
+def _in_cbor(data: bytes, at: int, found: Contents) -> int:
     """Follows RFC 8949, section 3."""
-    strings = []
     # The number of missing items at each level. A negative one waits for a break.
     levels = [1]
     while levels:
@@ -155,17 +198,19 @@ def _in_cbor(data: bytes, at: int) -> tuple[list[Span], int]:
             if number >= 24:
                 size = 1 << number - 24
                 number = int.from_bytes(data[at : at + size])
+                if kind == _CBOR_UNSIGNED:
+                    found.add_integer(at - 1, at + size, number)
                 at += size
             if kind in (_CBOR_BYTES, _CBOR_TEXT):
-                strings.append((at, at := at + number))
+                found.strings.append((at, at := at + number))
             levels.append({_CBOR_ARRAY: number, _CBOR_MAP: 2 * number, _CBOR_TAG: 1}.get(kind, 0))
         while levels and not levels[-1]:
             levels.pop()
-    return strings, at
+    return at
 
 
-def _in_protobuf(data: bytes, at: int, *, is_likely: bool) -> tuple[list[Span], int]:
-    strings = []
+def _in_protobuf(data: bytes, at: int, found: Contents, *, is_likely: bool) -> int:
+    strings = found.strings
     field_count = evidence = 0
     while at < len(data):
         start = at
@@ -174,11 +219,15 @@ def _in_protobuf(data: bytes, at: int, *, is_likely: bool) -> tuple[list[Span], 
         if tag < 8 or wire_type not in (_VARINT, _DELIMITED, *_FIXED_SIZES):
             raise ValueError("this is no tag")
         size = _FIXED_SIZES.get(wire_type, 0)
-        if not size:
+        if size:
+            found.add_integer(start, at + size, int.from_bytes(data[at : at + size], "little"))
+        else:
             number, at = read_varint(data, at, len(data))
             if wire_type == _DELIMITED:
                 size = number
                 strings.append((at, at + size))
+            else:
+                found.add_integer(start, at, number)
         evidence += sum(data[start : at + _FIXED_SIZES.get(wire_type, 0)].translate(_EVIDENCE))
         at += size
         field_count += 1
@@ -186,7 +235,7 @@ def _in_protobuf(data: bytes, at: int, *, is_likely: bool) -> tuple[list[Span], 
     is_one_string = field_count == len(strings) == 1 and any(data.translate(_EVIDENCE))
     if not is_one_string and evidence < _EVIDENCE_MIN - is_likely:
         raise ValueError("this may be text")
-    return strings, at
+    return at
 
 
 def _is_utf_8(data: bytes) -> bool:

@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from millstream_server.logs.masking.binary import TEXT_RUN, is_binary
-from millstream_server.logs.masking.binary_formats import strings_in
+from millstream_server.logs.masking.binary_cards import CARD_DETECTOR, cards_among
+from millstream_server.logs.masking.binary_formats import LONG_INTEGER_HINT, contents_of, strings_in
 from millstream_server.logs.masking.binary_names import BinaryNameFinder
 from millstream_server.logs.masking.binary_strings import BinaryStringFinder, is_json
-from millstream_server.logs.masking.expressions import Span, span_at
+from millstream_server.logs.masking.expressions import Span, compile_hint, span_at
 from millstream_server.logs.masking.finder import finder_for
 from millstream_server.logs.masking.findings import (
     PASSES_MAX,
@@ -42,10 +43,12 @@ class BinaryMask:
         self._strings = BinaryStringFinder(detectors, fields) if detectors or fields else None
         names = self._finder.names
         self._names = BinaryNameFinder(names) if names.bare_hint else None
+        self._card_hint = compile_hint(LONG_INTEGER_HINT) if CARD_DETECTOR in detectors else None
         #: RE2 expressions, of which one matches all data in which the methods find more than a
         #: search of the whole data as text.
         self.hints: list[Any] = [each.hint for each in (self._strings, self._names) if each]
         self.hints += self._regexes.hints if self._regexes else []
+        self.hints += [self._card_hint] if self._card_hint else []
 
     def may_find(self, data: bytes) -> bool:
         """False if the data has no secret but those that a search of it as text finds."""
@@ -60,12 +63,25 @@ class BinaryMask:
         return self._strings.find(data) if self._strings else iter(())
 
     def in_strings_and_names(self, data: bytes) -> Iterator[Finding]:
-        """Yield the names of secrets, and the secrets in the strings of a known format."""
+        """Yield ``irreplaceable_in``, and the secrets in the strings of a known format."""
         if self.may_find(data):
-            yield from self.names_in(data)
+            yield from self.irreplaceable_in(data)
             yield from self._in_strings(data, strings_in(data) or [], 0)
 
-    def names_in(self, data: bytes) -> Iterator[Finding]:
+    def irreplaceable_in(self, data: bytes) -> Iterator[Finding]:
+        """Yield the findings that overwriting cannot remove: names of secrets, and integers."""
+        yield from self._names_in(data)
+        yield from self._cards_in(data, 0)
+
+    def _cards_in(self, data: bytes, level: int) -> Iterator[Finding]:
+        if not self._card_hint or level == _LEVELS_MAX or not self._card_hint.search(data):
+            return
+        if contents := contents_of(data, is_nested=level > 0):
+            yield from cards_among(data, contents)
+            for start, end in contents.strings:
+                yield from shifted(list(self._cards_in(data[start:end], level + 1)), start)
+
+    def _names_in(self, data: bytes) -> Iterator[Finding]:
         """Yield the names of secrets whose values cannot be located."""
         if not self._names or not self._names.hint.search(data) or is_json(data):
             return

@@ -230,7 +230,7 @@ class RecordMask:
 
     def _overwritten(self, sent: bytes, find: Callable[[bytes], list[Finding]]) -> StoredPart:
         data = self.binary.overwritten(sent, find)
-        return StoredPart(data, any(self.binary.names_in(data)))
+        return StoredPart(data, any(self.binary.irreplaceable_in(data)))
 
     def secrets_in(
         self, key: bytes | None, value: bytes, headers: Headers, *, reads_formats: bool = True

@@ -60,6 +60,8 @@ def cbor(value):
     def head(kind, number):
         if number < 24:
             return bytes([kind << 5 | number])
+        if number >= 2**16:
+            return bytes([kind << 5 | 27]) + number.to_bytes(8)
         return bytes([kind << 5 | 25]) + number.to_bytes(2)
 
     if isinstance(value, dict):
@@ -230,6 +232,43 @@ def test_json_in_a_string_stays_valid():
 
 def test_a_secret_in_an_array_of_numbers_is_overwritten():
     assert fate(msgpack.encode(list(b"bo@shop.org")))[1] == msgpack.encode(list(b"*" * 11))
+
+
+def fixed_64(members):
+    return b"".join(b"\t" + struct.pack("<Q", value) for value in members.values())
+
+
+def in_protobuf(members):
+    return protobuf({"a": "shop", "b": 7, "c": 900, "d": {"e": 1, "f": 2, "g": 3} | members})
+
+
+NAMED_INTEGERS = [msgpack.encode, cbor, nested, cbor_sequence, pickle.dumps, text_pickle]
+
+
+@pytest.mark.parametrize("encode", [*NAMED_INTEGERS, in_protobuf, fixed_64])
+@pytest.mark.parametrize(
+    "card", [4111111111111111, 378282246310005, 30569309025904, 6759649826438453]
+)
+def test_a_card_number_as_an_integer_is_rejected(encode, card):
+    data = encode({"card": card})
+    mask = MaskRule("p", ("card-number",))
+    assert fate(data, mask) == fate(data, mask, is_log_topic=False) == "rejected"
+    assert fate(b"", mask, key=data) == fate(b"", mask, headers=[("h", data)]) == "rejected"
+    assert fate(data, mask, passes=True) == fate(data, PASSWORDS) == (None, data, [])
+    assert matches("secret=<card-number>", data)
+
+
+@pytest.mark.parametrize("encode", [*NAMED_INTEGERS, in_protobuf, fixed_64])
+def test_ids_and_times_as_integers_are_accepted(encode):
+    for number in (4111111111111112, 1736462000123, 1736462000123456, 4111111111111111110):
+        assert fate(data := encode({"id": number})) == (None, data, [])
+
+
+@pytest.mark.parametrize("encode", NAMED_INTEGERS)
+def test_the_name_of_an_id_exempts_its_integer_as_in_json(encode):
+    data = encode({"span_id": 4111111111111111})
+    assert fate(data) == (None, data, [])
+    assert fate(encode({"span_id": 1, "n": 4111111111111111})) == "rejected"
 
 
 @pytest.mark.parametrize("regex", [r"^\d{4}$", r"pin\C(\d+)"])
