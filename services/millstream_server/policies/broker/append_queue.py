@@ -3,6 +3,9 @@
 There is one queue and one worker, so the appends of a partition keep their order. The appends that
 arrive while the worker is busy go to it together, and share the fixed cost of a task.
 Concurrent senders therefore also wait briefly for each other.
+
+A task may outlast the request timeout of its sender. The retries then share its result, because the
+worker would otherwise receive them faster than it can finish them.
 """
 
 import asyncio
@@ -11,7 +14,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from itertools import islice
+from itertools import islice, takewhile
 
 import structlog
 from msgspec import Struct
@@ -36,8 +39,11 @@ from millstream_server.storage.model.appends import IncomingBatch
 # These limit the worker's memory. The batches may be compressed, so their records count too.
 _TASK_BYTES_MAX = 1024 * 1024
 _TASK_RECORDS_MAX = 8192
-# A worker that takes longer is replaced, and the senders retry.
-_TASK_TIMEOUT_S = 60
+# A worker that takes longer is replaced, and the senders retry. A line of 8 MiB that has nothing
+# but passwords takes minutes, and its retry would take as long.
+_TASK_TIMEOUT_S = 600
+# After a task that took this long, the queue is searched for retries of its appends.
+_SLOW_TASK_S = 1.0
 # The longest time for which an append waits for those of other senders.
 _LINGER_S = 0.02
 _log = structlog.get_logger()
@@ -47,6 +53,13 @@ class _WaitingAppend(Struct):
     append: Append
     rules: TopicRules
     done: Callable[[ServiceError | None], None]
+    #: The result of an earlier attempt of this append.
+    result: RewriteResult | None = None
+
+    @property
+    def request(self) -> RewriteRequest:
+        """The worker's input for this append."""
+        return RewriteRequest(self.rules, [batch.data for batch in self.append.batches])
 
 
 class AppendQueue:
@@ -86,7 +99,7 @@ class AppendQueue:
         while self._waiting:
             if len(self._waiting) < self._expected_count:
                 await self._linger()
-            results = await self._results(self._next_requests())
+            results = await self._next_results()
             self._expected_count = len(self._waiting)
             for result in results:
                 self._finish(self._take(self._waiting[0], result))
@@ -99,12 +112,32 @@ class AppendQueue:
                     self._has_arrival.clear()
                     await self._has_arrival.wait()
 
-    def _next_requests(self) -> list[RewriteRequest]:
-        """Return the requests for the first appends. These stay in the queue until they finish."""
-        return [
-            RewriteRequest(waiting.rules, [batch.data for batch in waiting.append.batches])
-            for waiting in islice(self._waiting, self._full_count())
-        ]
+    async def _next_results(self) -> list[RewriteResult]:
+        """Return the results of the first appends. These stay in the queue until they finish."""
+        if (known := self._waiting[0].result) is not None:
+            return [known]
+        first = islice(self._waiting, self._full_count())
+        requests = [each.request for each in takewhile(lambda each: each.result is None, first)]
+        now_s = asyncio.get_running_loop().time
+        start_s = now_s()
+        results = await self._results(requests)
+        if now_s() - start_s >= _SLOW_TASK_S:
+            self._share_with_retries(requests, results)
+        return results
+
+    def _share_with_retries(
+        self, requests: Sequence[RewriteRequest], results: Sequence[RewriteResult]
+    ) -> None:
+        """Give the results to the later appends that have the same rules and batches."""
+        by_batches = {
+            tuple(request.batches): (request.rules, result)
+            for request, result in zip(requests, results, strict=True)
+            if not result.problem
+        }
+        for waiting in islice(self._waiting, len(requests), None):
+            rules, result = by_batches.get(tuple(waiting.request.batches), (None, None))
+            if rules == waiting.rules:
+                waiting.result = result
 
     def _full_count(self) -> int | None:
         """Return the number of waiting appends that fill a task, or None if all of them do not."""

@@ -142,6 +142,30 @@ async def test_concurrent_senders_share_a_task(node, worker, monkeypatch):
     assert await stored(node, topic_id) == list(enumerate([b"first%20", b"second%20", b"third%20"]))
 
 
+@pytest.mark.parametrize(("errors", "is_changed"), [(0, False), (1, False), (0, True)])
+async def test_retries_share_the_result_of_a_slow_task_unless_it_failed_or_is_outdated(
+    node, worker, monkeypatch, errors, is_changed
+):
+    monkeypatch.setattr(append_queue, "_SLOW_TASK_S", 0)
+    monkeypatch.setattr(append_queue, "_TASK_BYTES_MAX", 1)
+    topic_id = await node.lead("logs")
+    worker.is_running.clear()
+    worker.errors = [ServiceError(Reason.UNAVAILABLE, "the worker died")] * errors
+    sent = []
+    for value, producer_id in (b"ann", 7), (b"ann", 7), (b"bo", 8), (b"ann", 7):
+        call = produce(node, topic_id, value + b"@example.org", producer_id=producer_id)
+        sent.append(asyncio.create_task(call))
+        await until(lambda: worker.task_count and node.replica("logs").rewriting == len(sent))
+        if is_changed and len(sent) == 1:
+            change_catalog(node, removed_policies=["health"])
+    worker.is_running.set()
+    results = await asyncio.gather(*sent)
+    assert [(each.message, each.base_offset) for each in results[1:]] == [("", 0), ("", 1), ("", 0)]
+    assert worker.task_count == 2 + errors + is_changed
+    assert await stored(node, topic_id) == [(0, b"MASKED-pii"), (1, b"MASKED-pii")]
+    assert counted(node, "pii") == 2
+
+
 async def test_other_topics_and_skipped_compacted_topics_never_reach_the_worker(node, worker):
     for topic_id in (await node.lead("orders"), await node.lead("logs", cleanup_policy="compact")):
         name = node.metadata.image.topics[topic_id].name
