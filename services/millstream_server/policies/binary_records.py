@@ -10,8 +10,8 @@ from millstream_metadata.image import Image
 from millstream_protocol.rejected_records import RejectedRecordsError
 from millstream_protocol.v1.broker_policy_service_pb2 import TopicPolicyCounts
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
+from millstream_server.logs.masking.rule import COMPACTED_KEY_PART
 from millstream_server.policies.rewriting.messages import (
-    COMPACTED_KEY_PART,
     UNREGISTERED_PART,
     RuleCount,
 )

@@ -13,6 +13,8 @@ REGEX_LENGTH_MAX = 500
 _FIELD_PARTS_MAX = 8
 # RE2 takes up to a millisecond to parse each of these.
 _UNICODE_CLASSES_MAX = 16
+#: The part for which a mask rejects a record, if it would change the key in a compacted topic.
+COMPACTED_KEY_PART = "key in a compacted topic"
 
 
 class MaskRule(Struct, frozen=True):

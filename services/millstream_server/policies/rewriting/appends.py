@@ -17,6 +17,7 @@ from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS, ParserSet
 from millstream_server.policies.rewriting.decisions import DecidedRows, decide_rows, removed_errors
+from millstream_server.policies.rewriting.joined import JoinedLines, split_lines_in
 from millstream_server.policies.rewriting.messages import (
     RewriteResult,
     RuleCount,
@@ -26,7 +27,6 @@ from millstream_server.policies.rewriting.messages import (
 from millstream_server.policies.rewriting.records.columnar import ColumnarRecords
 from millstream_server.policies.rewriting.records.compacted import CompactedRecords
 from millstream_server.policies.rewriting.records.interface import GrownTooLargeError, TaskRecords
-from millstream_server.policies.rewriting.records.joined import JoinedLines, split_lines_in
 from millstream_server.policies.rewriting.records.listed import ListedRecords
 from millstream_server.policies.rewriting.records.typed import TypedRecords
 from millstream_server.policies.rewriting.records.typed_parts import PartFinder, TypedPart

@@ -14,8 +14,6 @@ WORKER_MODULE = "millstream_server.policies.rewriting.worker"
 ERRORS_QUERY = "level>=error"
 #: In ``RuleCount.rejected_parts``, a key or value whose schema is not registered.
 UNREGISTERED_PART = "part without a registered schema"
-#: Likewise, a key that masking would change, in a compacted topic.
-COMPACTED_KEY_PART = "key in a compacted topic"
 
 
 class PolicyRule(Struct, frozen=True):

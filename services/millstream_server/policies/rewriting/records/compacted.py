@@ -8,8 +8,7 @@ from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.masking.columns import MaskedRows
 from millstream_server.logs.masking.records import RawRecord, RecordMask, record_mask
 from millstream_server.logs.masking.replacements import FILLER
-from millstream_server.logs.masking.rule import MaskRule
-from millstream_server.policies.rewriting.messages import COMPACTED_KEY_PART
+from millstream_server.logs.masking.rule import COMPACTED_KEY_PART, MaskRule
 from millstream_server.policies.rewriting.records.typed import TypedRecords
 
 
