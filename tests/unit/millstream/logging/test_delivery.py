@@ -10,7 +10,7 @@ from tests.waiting import wait_until
 def test_invalid_and_oversized_lines_neither_duplicate_nor_reorder_the_others():
     lines = [Line(b"%d" % number, b"web-1" if number < 70 else b"", 1) for number in range(100)]
     lines[20] = lines[20]._replace(timestamp_ms=-5)
-    lines[40] = lines[40]._replace(value=b"40" + b"x" * 5_000)
+    lines[40] = lines[40]._replace(value=b"40" + b"x " * 2_500)
     lines[80] = lines[80]._replace(timestamp_ms=-5)
     with FakeCluster() as cluster:
         cluster.create_topic("logs")

@@ -166,6 +166,7 @@ def test_every_rule_of_the_filter_has_a_case():
         RaftRule.OWN_TERM_BEFORE_CHANGE,  # of the core
         RaftRule.OWN_TERM_BEFORE_LEARNERS,  # of the core
         RaftRule.OWN_HISTORY_ONLY,  # of the core
+        RaftRule.BEGIN_ONLY_IF_ALL_EMPTY,  # of the core
     }
     assert covered | elsewhere == ALL_RULES
 
