@@ -2,7 +2,8 @@
 
 No separator shows where the value of such a name is, so the name itself counts as a secret. In a
 known format, it must end a string. In any other, it counts wherever it occurs, unless the data may
-be a log line with stray bytes, or the name is so short that random bytes contain it.
+be a log line with stray bytes, the name is so short that random bytes contain it, or it only begins
+a longer word.
 """
 
 import re
@@ -21,6 +22,13 @@ _SUFFIX_BYTES_MAX = 24
 _VALUE_BYTES_MAX = 256
 # The name continues, as in ``token_count``, or the detectors read the pair as text.
 _NO_END = re.compile(rb"""_[A-Za-z]|=|: |\\*["'] ?[:=]""")
+_REST_OF_WORD = re.compile(rb"[.@-]?\w")
+# Before a name of several words, a letter or a space is a length only if no text precedes it.
+_POSSIBLE_LENGTH = re.compile(rb"(?:[^A-Za-z ]|(?<![ -~]).)(?=[^\0-\x1f]*+\Z)")
+# CBOR, Apple's property lists and Ion add a type to a length.
+_STRING_TYPES = (0x60, 0x50, 0x80)
+_RUBY_TYPES = (b":", b'"')
+_RUBY_LENGTH_OFFSET = 5
 _WORD_AT_END = re.compile(rb"[\w.\[\]-]*+\Z")
 # A length between 9 and 13 reads as whitespace.
 _BINARY_AT_END = re.compile(rb"[^\t-\r -~][\t-\r]?\Z")
@@ -69,7 +77,7 @@ class BinaryNameFinder:
                 is_name = _is_string(data, start, end) and not _is_noise(name, data, start, end)
             else:
                 follows_gap = _BINARY_AT_END.search(data, max(start - 2, 0), start) is not None
-                is_name = is_clearly_binary or follows_gap
+                is_name = (is_clearly_binary or follows_gap) and _ends_word(data, start, end, name)
             if is_name and self._is_secret(name, data, end, len(data)):
                 yield Finding(first + name.start(), end, name[0])
 
@@ -87,6 +95,20 @@ def _is_string(data: bytes, start: int, end: int) -> bool:
     size, length = end - start, padded_length(data, start)
     is_in_bson = length in _BSON_TYPES and data[end : end + 1] == b"\0"
     return is_in_bson or length in (size, 2 * size, 0x7F + size, 0xA0 + size)
+
+
+def _ends_word(data: bytes, start: int, end: int, name: re.Match[bytes]) -> bool:
+    """True if a word ends with a name. The tag or the length of its value may read as the rest of
+    the word, so a length before the name decides that case."""
+    if not _REST_OF_WORD.match(data, end):
+        return True
+    for at in range(max(start, 1), end - len(name[0]) + 1):
+        offset = data[at - 1] - (end - at)
+        is_in_ruby = offset == _RUBY_LENGTH_OFFSET and data.endswith(_RUBY_TYPES, 0, at - 1)
+        if is_in_ruby or offset in _STRING_TYPES or _is_string(data, at, end):
+            return True
+    lengths = _POSSIBLE_LENGTH.finditer(data, max(end - _NAME_BYTES_MAX - 1, 0), start)
+    return any(_is_string(data, length.end(), end) for length in lengths)
 
 
 def _is_noise(name: re.Match[bytes], data: bytes, start: int, end: int) -> bool:
