@@ -3,7 +3,8 @@
 Most lines have neither a secret nor the literals of a drop, and the round trip to the worker costs
 several times as much as finding that out. The *screen* runs on the event loop. It therefore only
 searches a few KiB for literals and built-in hints, and neither parses a line nor runs a user's
-expression. In case of doubt, the append goes to the worker.
+expression. It reads the outer levels of a binary part only if they may have a card number as an
+integer. In case of doubt, the append goes to the worker.
 """
 
 from collections.abc import Callable, Sequence
@@ -77,7 +78,7 @@ class PolicyScreen:
                 return False
             if any(hint.search(text) for hint in mask.value_hints):
                 return False
-            if is_binary and mask.binary.may_find(text):
+            if is_binary and mask.binary.may_find_among(parts, text):
                 return False
         text += names
         return all(

@@ -12,6 +12,20 @@ from millstream_server.logs.masking.detectors import DETECTORS
 from millstream_server.logs.masking.findings import Finding
 
 CARD_DETECTOR = "card-number"
+#: An RE2 expression that matches all data with such an integer. It has the most significant bytes
+#: of card numbers with 14, 15 and 16 digits, which differ from those of a time in microseconds.
+CARD_INTEGER_HINT = "|".join(
+    (
+        # MessagePack and CBOR
+        r"[\xcf\xd3\x1b]\x00(?:\x00[\x1b-\x24]|\x01[\x35-\x59]|[\x07-\x18])",
+        # A varint of Protobuf
+        r"[\x80-\xff]{6}(?:[\x06-\x09\x4d-\x56]|[\xf4-\xff]\x03|[\x80-\xff][\x04-\x0c])",
+        # Its fixed64, after a tag
+        r"(?s:.{6})(?:[\x1b-\x24]\x00|[\x35-\x59]\x01|(?s:.)[\x07-\x18])\x00",
+        # Pickles
+        r"\x8a[\x06\x07]|[IL][2-6][0-9]{13}",
+    )
+)
 # A pickle has a few bytes between a key and its value.
 _GAP_BYTES_MAX = 6
 _NAME_BYTES_MAX = 32

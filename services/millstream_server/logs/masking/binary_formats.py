@@ -49,15 +49,6 @@ _PICKLED_STRINGS = {"unicodestringnl": (1, 1), "stringnl": (2, 2)} | {
 }
 _SIZE_BYTES = 4
 _LONG_MIN = 2**32
-#: An RE2 expression that matches all data with an integer of 14 to 16 digits, from 2**44 on.
-LONG_INTEGER_HINT = "|".join(
-    (
-        r"[\xcf\xd3\x1b]\x00[\x00-\x23]",  # MessagePack and CBOR
-        r"[\x80-\xff]{6}[\x01-\x7f]",  # A varint of Protobuf
-        r"(?s:.{6})(?:[\x10-\xff]\x00|(?s:.)[\x01-\x23])\x00",  # Its fixed64, after a tag
-        r"\x8a[\x06\x07]|[IL][0-9]{14}",  # Pickles
-    )
-)
 
 
 class LongInteger(NamedTuple):

@@ -9,8 +9,12 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from millstream_server.logs.masking.binary import TEXT_RUN, is_binary
-from millstream_server.logs.masking.binary_cards import CARD_DETECTOR, cards_among
-from millstream_server.logs.masking.binary_formats import LONG_INTEGER_HINT, contents_of, strings_in
+from millstream_server.logs.masking.binary_cards import (
+    CARD_DETECTOR,
+    CARD_INTEGER_HINT,
+    cards_among,
+)
+from millstream_server.logs.masking.binary_formats import contents_of, strings_in
 from millstream_server.logs.masking.binary_names import BinaryNameFinder
 from millstream_server.logs.masking.binary_strings import BinaryStringFinder, is_json
 from millstream_server.logs.masking.expressions import Span, compile_hint, span_at
@@ -26,6 +30,8 @@ from millstream_server.logs.masking.replacements import FILLER
 
 # Data within more levels of strings has an unknown format.
 _LEVELS_MAX = 16
+# This bounds the time for which the leader's screen reads a part.
+_SCREENED_LEVELS_MAX = 3
 _FILLERS = re.compile(re.escape(FILLER) + b"{2,}+")
 _TAKEN = b"\1"
 _TAG_AND_LENGTH_BYTES = 2
@@ -43,16 +49,37 @@ class BinaryMask:
         self._strings = BinaryStringFinder(detectors, fields) if detectors or fields else None
         names = self._finder.names
         self._names = BinaryNameFinder(names) if names.bare_hint else None
-        self._card_hint = compile_hint(LONG_INTEGER_HINT) if CARD_DETECTOR in detectors else None
+        self._card_hint = compile_hint(CARD_INTEGER_HINT) if CARD_DETECTOR in detectors else None
+        self._text_hints = [each.hint for each in (self._strings, self._names) if each]
+        self._text_hints += self._regexes.hints if self._regexes else []
         #: RE2 expressions, of which one matches all data in which the methods find more than a
         #: search of the whole data as text.
-        self.hints: list[Any] = [each.hint for each in (self._strings, self._names) if each]
-        self.hints += self._regexes.hints if self._regexes else []
-        self.hints += [self._card_hint] if self._card_hint else []
+        self.hints: list[Any] = [*self._text_hints, *filter(None, [self._card_hint])]
 
     def may_find(self, data: bytes) -> bool:
         """False if the data has no secret but those that a search of it as text finds."""
         return any(hint.search(data) for hint in self.hints)
+
+    def may_find_among(self, parts: Sequence[bytes], joined: bytes) -> bool:
+        """Like ``may_find``, for some small parts and their concatenation. Many ordinary bytes look
+        like a long integer, so this also reads the format of a part that has such bytes."""
+        if any(hint.search(joined) for hint in self._text_hints):
+            return True
+        return self._has_card_hint(joined) and any(self._may_have_card(part, 0) for part in parts)
+
+    def _has_card_hint(self, data: bytes) -> bool:
+        return bool(self._card_hint and self._card_hint.search(data))
+
+    def _may_have_card(self, data: bytes, level: int) -> bool:
+        if not self._has_card_hint(data):
+            return False
+        if level == _SCREENED_LEVELS_MAX:
+            return True
+        contents = contents_of(data, is_nested=level > 0)
+        return contents is not None and (
+            any(cards_among(data, contents))
+            or any(self._may_have_card(data[at:end], level + 1) for at, end in contents.strings)
+        )
 
     def has_hidden_secret(self, data: bytes) -> bool:
         """True if the data has a secret or its name, which masking it as text may miss."""
@@ -74,7 +101,7 @@ class BinaryMask:
         yield from self._cards_in(data, 0)
 
     def _cards_in(self, data: bytes, level: int) -> Iterator[Finding]:
-        if not self._card_hint or level == _LEVELS_MAX or not self._card_hint.search(data):
+        if level == _LEVELS_MAX or not self._has_card_hint(data):
             return
         if contents := contents_of(data, is_nested=level > 0):
             yield from cards_among(data, contents)

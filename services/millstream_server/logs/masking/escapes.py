@@ -19,8 +19,8 @@ LEVELS_MAX = 16
 #: An RE2 expression that finds the escapes that may hide a letter, a digit or punctuation. The
 #: others stand for quotes, backslashes and whitespace.
 HIDING_ESCAPE = (
-    r"\\(?:u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}|/|033)|%[2-7c-fC-F][0-9a-fA-F]|%0[9aAdD]|\x1b|#0[13]"
-    rf'|{QUOTE_ENTITY}|MESSAGE\\*"\s*:\s*\['
+    r"\\(?:u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}|/|033)|%[2-7c-fC-F][0-9a-fA-F]|%0[9aAdD]|#0[13]"
+    rf'|\x1b[\[(]|{QUOTE_ENTITY}|MESSAGE\\*"\s*:\s*\['
 )
 #: Finds the start of every escape with a backslash, in the syntax of ``re`` and of RE2.
 BACKSLASH_START = r"""\\(?:["'\\/bfnrt]|u[0-9a-fA-F]{4}|x[0-9a-fA-F]{2}|033)"""

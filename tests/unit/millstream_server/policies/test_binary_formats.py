@@ -4,7 +4,9 @@ valid. In any topic, it rejects binary data with the name of a secret."""
 import json
 import marshal
 import pickle
+import plistlib
 import struct
+from itertools import product
 from random import Random
 
 import pytest
@@ -14,7 +16,8 @@ from millstream.record import parse_header
 from millstream.shared.varints import encode_varint
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.binary import CONTROL_BYTES, is_binary
-from millstream_server.logs.masking.detectors import DETECTORS
+from millstream_server.logs.masking.binary_parts import BinaryMask
+from millstream_server.logs.masking.detectors import DETECTORS, card_digits
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.policies.rewriting.appends import rewrite_appends
 from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
@@ -264,6 +267,35 @@ def test_ids_and_times_as_integers_are_accepted(encode):
         assert fate(data := encode({"id": number})) == (None, data, [])
 
 
+@pytest.mark.parametrize("encode", [*NAMED_INTEGERS, in_protobuf, fixed_64])
+def test_the_lowest_and_highest_card_numbers_of_each_issuer_are_found_as_integers(encode):
+    mask = BinaryMask(("card-number",), (), ())
+    for prefix, size, digit in product(range(100, 1000), range(9, 16), "09"):
+        for last in range(10):
+            if card := card_digits(f"{prefix}{digit * size}{last}".encode()):
+                data = encode({"card": int(card)})
+                assert mask.may_find_among([data], data), card
+
+
+def test_a_card_number_below_the_levels_that_the_screen_reads_is_rejected():
+    data = 4111111111111111
+    for _ in range(6):
+        assert fate(data := msgpack.encode({"body": data})) == "rejected"
+
+
+def test_ordinary_binary_data_needs_no_worker():
+    rules = TopicRules("t", (PolicyRule("p", "", 1.0, MaskRule("p", ("card-number",))),))
+    values = [encode({"city": "Amsterdam", "state": "DELIVERED"}) for encode in WITH_NAMES]
+    values += [struct.pack("<qdq", 7, 1.5, 4111111111111112), Random(1).randbytes(500)]
+    # A pickle of protocol 0 has decimal digits, which are screened as text.
+    for encode in {*NAMED_INTEGERS, in_protobuf, fixed_64} - {text_pickle}:
+        values += [encode({"n": number}) for number in (1736462000123456, 4111111111111112)]
+    for value in values:
+        batch = stored_batch([(0, NOW_MS, None, value, [])])
+        screen = screen_for(rules, lambda _: False)
+        assert screen.passes([IncomingBatch(batch, parse_header(batch))]), value
+
+
 @pytest.mark.parametrize("encode", NAMED_INTEGERS)
 def test_the_name_of_an_id_exempts_its_integer_as_in_json(encode):
     data = encode({"span_id": 4111111111111111})
@@ -302,6 +334,42 @@ def test_binary_data_with_a_secrets_name_is_rejected(name, encode, is_log_topic)
 def test_a_name_is_rejected_whatever_the_lengths_around_it_read_as(name, encode):
     for size in (1, 9, 16, 24, 25, 27, 29, 48):
         assert fate(encode({name: "x" * size}), MaskRule("p", fields=(name,))) == "rejected"
+
+
+def property_list(members):
+    return plistlib.dumps(members, fmt=plistlib.FMT_BINARY)
+
+
+def ruby_marshal(members):
+    pairs = encoded_pairs(members)
+    items = (b':%c%sI"%c%s\6:\6ET' % (len(k) + 5, k, len(v) + 5, v) for k, v in pairs)
+    return b"\4\b{%c%s" % (len(pairs) + 5, b"".join(items))
+
+
+@pytest.mark.parametrize(
+    ("encode", "name"),
+    [
+        *product([property_list, ruby_marshal], ["password", "db_password"]),
+        *product(
+            [avro_map, marshal.dumps, java_strings],
+            ["password", "db password", "my very password", "password_of_the_password"],
+        ),
+    ],
+)
+def test_a_name_is_rejected_if_the_start_of_its_value_reads_as_the_rest_of_a_word(encode, name):
+    for size in (7, 23, 24, 33, 49):
+        assert fate(encode({"n": "", name: "x" * size}), PASSWORDS) == "rejected"
+
+
+@pytest.mark.parametrize("encode", WITH_NAMES)
+@pytest.mark.parametrize(
+    "text",
+    ["customer1@example.com", "customer@example.com", "customers", "customer-7", "passwordless"],
+)
+def test_a_word_that_only_begins_with_a_name_is_accepted(encode, text):
+    mask = MaskRule("p", ("password",), ("customer",))
+    for members in ({"to": text, "city": "Berlin"}, {text: "1"}, {"m": f"we like {text} a lot"}):
+        assert fate(data := encode(members), mask) == (None, data, [])
 
 
 @pytest.mark.parametrize("encode", WITH_NAMES)
