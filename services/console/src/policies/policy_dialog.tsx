@@ -69,7 +69,9 @@ function PolicyForm({ initial, isStored, save, onClose }: FormProps) {
           {preview.risks.map((risk) => (
             <p key={risk}>{withCode(`This policy ${risk}.`)}</p>
           ))}
-          <p>Dropped lines are lost, and unmasked values are stored, so confirm the policy below.</p>
+          <p>
+            Dropped lines are lost, and unmasked values are stored, so confirm the policy below.
+          </p>
         </Notice>
       )}
       <Preview policy={policy} preview={preview} />
