@@ -43,6 +43,7 @@ class Server:
                 log_seal_ms=100,
                 log_seal_niceness=0,
                 alerts_interval_ms=1000,
+                offsets_retention_minutes=7 * 24 * 60,
                 **settings,
             )
         )

@@ -130,7 +130,7 @@ def test_health_names_a_topic_with_keys_of_the_other_hash_until_its_advice_is_fo
     servers = cluster.bootstrap_servers
     assert f"{SETTING}=murmur2" in command(servers, "topic", "describe", topic)
     _, *words = mismatches(admin, topic)[0].split("`")[-2].split()
-    command(servers, *words)
+    command(servers, *words, "--yes")
     wait_until(lambda: not mismatches(admin, topic), "the end of the finding")
     assert hash_of(cluster, topic) == "crc32"
 
