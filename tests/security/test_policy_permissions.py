@@ -133,7 +133,8 @@ def test_a_preview_reveals_no_hidden_policy_or_parser(user, root):
     draft = Policy("hidden", "*", mask="email")
     tester = user("tester", ("READ", "topic:logs.open"))
     for lines in (None, ["ann@example.org"]):
-        for admin, warning_count in ((root, 2), (tester, 0)):
-            warnings = admin.test_policy(draft, lines=lines).warnings
-            assert sum("hidden" in warning for warning in warnings) == warning_count
+        for admin, count in ((root, 2), (tester, 0)):
+            preview = admin.test_policy(draft, lines=lines)
+            texts = [*preview.warnings, *preview.risks]
+            assert sum("hidden" in text or "s3cret" in text for text in texts) == count
     root.delete_parser("hidden")
