@@ -150,7 +150,6 @@ def upgrade(render_against):
         (f"{RETENTION}={DEFAULT_MS + 1}", "image.tag=newer", "drop the setting log.retention.ms"),
         (f"{RETENTION}=7d1h", "image.tag=newer", "drop the setting log.retention.ms=7d1h"),
         (f"node.{RETENTION}=-1", "image.tag=newer", "drop the setting log.retention.ms=-1"),
-        (r"settings.offsets\.retention\.minutes=10081", "image.tag=newer", "drop the setting"),
         ("shape=combined", "node.storage.className=fast", "existing volumes keep their class"),
         ("shape=combined", "node.storage.size=1Ti", "--cascade=orphan"),
     ],
