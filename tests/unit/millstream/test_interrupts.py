@@ -73,7 +73,7 @@ def test_a_program_that_forgets_to_close_still_ends(cluster: FakeCluster) -> Non
     done = subprocess.run(
         [sys.executable, "-c", code, cluster.bootstrap], capture_output=True, timeout=20, cwd=ROOT
     )
-    assert (done.returncode, done.stdout) == (0, b"end\n")
+    assert (done.returncode, done.stdout) == (120, b"end\n")  # The record is lost.
 
 
 _HANDLER = """

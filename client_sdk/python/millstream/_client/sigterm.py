@@ -58,7 +58,7 @@ class DelayedSigterm:
 
     def install(self) -> None:
         """Do nothing outside the main thread, or if the application handles or ignores SIGTERM."""
-        if sys.platform == "win32":
+        if sys.platform == "win32" or sys.is_finalizing():
             return
         # The thread may be the wrong one, and the process may be out of descriptors or threads.
         try:

@@ -8,8 +8,6 @@ import re
 from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import pairwise
-from pickletools import genops
 from typing import NamedTuple
 
 from millstream.shared.varints import read_varint
@@ -41,12 +39,24 @@ _PACKED_MAPS = frozenset((*range(0x80, 0x90), 0xDE, 0xDF))
 _CBOR_MAPS = range(0xA0, 0xC0)
 # A protocol's number, or the first container or class of protocol 0, which has no control bytes.
 _PICKLE_START = re.compile(rb"\x80[\2-\5]|\(+[dl]p\d\n|c[\w.]++\n\w++\np\d\n")
-# For each kind of argument that is a string, the number of bytes before and after its content.
-_PICKLED_STRINGS = {"unicodestringnl": (1, 1), "stringnl": (2, 2)} | {
-    f"{kind}{size}": (1 + size, 0)
-    for kind in ("string", "unicodestring", "bytes", "bytearray")
-    for size in (1, 4, 8)
+# The operations of a pickle, by the size of their argument or of its length, or by its lines.
+_PICKLED_SIZES = {
+    code: size
+    for size, codes in {
+        0: b"\x81\x85\x86\x87\x88\x89\x8f\x90\x91\x92\x93\x94\x97\x98()]}012NQRabdelostu",
+        1: b"\x80\x82Khq",
+        2: b"\x83M",
+        4: b"\x84Jjr",
+        8: b"\x95G",
+    }.items()
+    for code in codes
 }
+_PICKLED_LENGTHS = {
+    code: size
+    for size, codes in {1: b"\x8a\x8cCU", 4: b"\x8bBTX", 8: b"\x8d\x8e\x96"}.items()
+    for code in codes
+}
+_PICKLED_LINES = b"FILPSVcgip"
 _SIZE_BYTES = 4
 _LONG_MIN = 2**32
 
@@ -127,15 +137,30 @@ def _in_sequence(
     return at
 
 
-def _in_pickle(data: bytes, start: int, found: Contents) -> int:
-    """Only lists the operations, and runs none."""
-    operations = [(code.arg, value, start + (at or 0)) for code, value, at in genops(data[start:])]
-    for (argument, value, first), (_, _, last) in pairwise(operations):
-        if argument and (around := _PICKLED_STRINGS.get(argument.name)):
-            found.strings.append((first + around[0], last - around[1]))
-        elif isinstance(value, int):
-            found.add_integer(first, last, value)
-    return operations[-1][2] + 1
+def _in_pickle(data: bytes, at: int, found: Contents) -> int:
+    """The server never imports ``pickle``, and so cannot use ``pickletools``."""
+    while (code := data[at]) != ord("."):
+        first, at = at, at + 1
+        if code in _PICKLED_SIZES:
+            at += _PICKLED_SIZES[code]
+        elif size := _PICKLED_LENGTHS.get(code):
+            start = at + size
+            at = start + int.from_bytes(data[at:start], "little")
+            if code in b"\x8a\x8b":
+                found.add_integer(first, at, int.from_bytes(data[start:at], "little", signed=True))
+            else:
+                found.strings.append((start, at))
+        elif code in _PICKLED_LINES:
+            for _ in range(2 if code in b"ci" else 1):
+                at = data.index(b"\n", at) + 1
+            if code in b"IL":
+                found.add_integer(first, at, int(data[first + 1 : at].rstrip(b"L\n")))
+            elif code in b"SV":
+                around = 2 if code == ord("S") else 1  # S has quotes.
+                found.strings.append((first + around, at - around))
+        else:
+            raise ValueError("this is no operation")
+    return at + 1
 
 
 def _in_messagepack(data: bytes, at: int, found: Contents) -> int:
