@@ -126,7 +126,7 @@ def test_a_mute_checks_the_revision_and_does_not_conflict_with_an_edit(admin, na
 @pytest.mark.parametrize(
     ("noun", "command", "owner", "step"),
     [
-        ("policy", "alter --mask email", Admin, "test_policy"),
+        ("policy", "alter --mask email --yes", Admin, "test_policy"),
         ("parser", "alter --where a=b --yes", Admin, "preview_parsers"),
         ("alert", "adopt", Admin, "describe_alert"),
         *((noun, "delete --yes", Invocation, "confirm") for noun in KINDS if noun != "search"),

@@ -119,4 +119,4 @@ def test_members_get_what_the_leader_of_their_generation_gave_them_and_the_group
     shard.wait(REBALANCE_MS)
     shard.compact()
     assert (shard.group.state, len(shard.log)) == (GroupState.EMPTY, 1)
-    assert len(shard.core.sessions.timers) == 1  # only the expiry timer remains
+    assert len(shard.core.sessions.timers) == 0
