@@ -169,7 +169,8 @@ def test_cluster_apply_checks_its_masks_against_its_own_parsers(address, topic, 
 
 def test_cluster_apply_says_that_it_has_no_lines_for_its_parser(apply):
     assert "not checked against it" in apply(TILLS, "--dry-run")
-    assert "not checked against these parsers: `declared`" in apply(TILLS)
+    # The mask may leave the topic of another test, which needs a confirmation.
+    assert "not checked against these parsers: `declared`" in apply(TILLS, "--yes")
 
 
 def test_a_dry_run_checks_its_masks_against_its_own_parsers(address, topic, apply):

@@ -29,6 +29,8 @@ ALLOWED = {
     "client_sdk/python/millstream/_client/malloc.py",
     # It computes the hash in Python if the library does not export it.
     "client_sdk/python/millstream/record/key_hashes.py",
+    # It calls only the C API of Python, which every system has.
+    "client_sdk/python/millstream/_client/sigterm.py",
     # It uses only the socket options that the system has.
     "client_sdk/python/millstream/transport/dead_hosts.py",
 }
