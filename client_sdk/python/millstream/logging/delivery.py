@@ -97,6 +97,9 @@ class Delivery:
         self._unsent: deque[_Run] = deque()
         self._sent: deque[tuple[_Run, Receipt]] = deque()
         self._retries: deque[_Run] = deque()
+        # The values of shortened lines, by index. Only the whole value shows which of its fields
+        # are too long to be secrets, and may therefore keep their ends.
+        self._whole_values: dict[int, bytes] = {}
         self._count = 0
         self._settled = 0
         # Why the last call of ``advance`` left lines undelivered.
@@ -143,6 +146,7 @@ class Delivery:
 
     def _set_records(self, lines: list[Line]) -> None:
         self._unsent.clear()
+        self._whole_values.clear()
         self._count = 0
         self._settled = 0
         for _, group in groupby(lines, attrgetter("key")):
@@ -273,7 +277,8 @@ class Delivery:
         """Return what to send instead of a line that has failed, or None to drop it."""
         if isinstance(error, RecordTooLargeError):
             # The topic's max.message.bytes is unknown here, so halve the line until it fits.
-            value = shorten(line.value, max(_SHORTENED_BYTES_MIN, len(line.value) // 2))
+            whole = self._whole_values.setdefault(index, line.value)
+            value = shorten(whole, max(_SHORTENED_BYTES_MIN, len(line.value) // 2))
             if len(value) < len(line.value):
                 self._problems.note("shortened", f"shortened a log line: {error}")
                 return line._replace(value=value)

@@ -63,17 +63,9 @@ def without_middle(text: str, half: int) -> str:
     head_end, _ = _value_around(text, half)
     _, tail_start = _value_around(text, len(text) - half)
     # A longer text that is one value, such as an encoded body, keeps its ends instead of vanishing.
-    if (head_end, tail_start) == (0, len(text)) and _is_long_value(text):
+    if (head_end, tail_start) == (0, len(text)) and len(text) > VALUE_LENGTH_MAX:
         head_end, tail_start = half, len(text) - half
     return text[:head_end] + MARK + text[tail_start:]
-
-
-def _is_long_value(text: str) -> bool:
-    """True if a text is too long to be a secret, or has the two ends of such a value."""
-    head, mark, tail = text.partition(MARK)
-    if len(text) > VALUE_LENGTH_MAX or not mark:
-        return len(text) > VALUE_LENGTH_MAX
-    return _value_around(head + tail, len(head)) == (0, len(head + tail))
 
 
 def _value_around(text: str, position: int) -> tuple[int, int]:
