@@ -48,6 +48,8 @@ def test_a_dialog_reports_a_conflict_and_keeps_the_input(
     revision = items.put(admin, "mine", "second")
     # The first attempt reloads the page's data, which must not update the dialog's revision.
     for _ in range(2):
+        if kind == "policy":  # With a new condition, the mask hides less.
+            dialog.get_by_label("to confirm").fill("mine")
         button(dialog, f"Save the {noun}").click()
         expect(dialog).to_contain_text(CONFLICT)
     expect(field(dialog, label)).to_have_value(typed)

@@ -211,3 +211,14 @@ def test_the_servers_risks_are_shown_for_stored_and_edited_policies(page, cluste
     field(dialog, "email").uncheck()
     expect(dialog).to_contain_text(re.compile("no longer mask: email.*break the parser tills"))
     submit(dialog, "Save the policy", confirm="buyers")
+
+
+def test_an_edited_mask_is_saved_only_after_its_preview(page, cluster):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_policy(Policy("payers", "logs.payers", mask="email"))
+    page.route("**/TestPolicy", lambda route: None)  # The preview never arrives.
+    visit(page, "policies")
+    dialog = open_dialog(page, "Edit payers")
+    field(dialog, "ip-address").check()
+    field(dialog, "email").uncheck()
+    expect(button(dialog, "Save the policy")).to_be_disabled()

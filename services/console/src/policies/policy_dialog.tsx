@@ -55,7 +55,7 @@ function PolicyForm({ initial, isStored, save, onClose }: FormProps) {
       action={isStored ? "Save the policy" : "Create the policy"}
       size="wide"
       confirm={preview.risks.length && policy.name ? policy.name : undefined}
-      disabled={draft.action !== "mask" && preview.isPending}
+      disabled={preview.isAwaited}
       submit={() => save(policy)}
       onClose={onClose}
     >

@@ -24,17 +24,19 @@ export function usePreview(policy: Policy, isStored: boolean) {
   const isSettled = useIsSettled(JSON.stringify(tried), TYPING_PAUSE_MS);
   const query = usePolicyPreview(tried, isSettled && !isEmptyMask);
   const isPending = query.isPending || query.isPlaceholderData;
+  // A new mask only hides more, whereas an edit may take something out of it.
+  const needsPreview = isStored || action.case !== "mask";
 
   /** Returns the reasons why the user must confirm the policy. Each continues "This policy". */
   function risks(): string[] {
     if (isPending) return [];
     if (query.data) return query.data.result.risks;
-    if (action.case === "mask") return [];
+    if (!needsPreview) return [];
     if (query.error && failureOf(query.error).reason === "INVALID_REQUEST") return [];
     return ["could not be tested on all lines"];
   }
 
-  return { query, isEmptyMask, isPending, risks: risks() };
+  return { query, isEmptyMask, isAwaited: needsPreview && isPending, risks: risks() };
 }
 
 export function Preview(props: { policy: Policy; preview: ReturnType<typeof usePreview> }) {
