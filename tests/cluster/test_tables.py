@@ -23,6 +23,7 @@ from millstream import (
     Producer,
     Schema,
     SchemaReference,
+    SchemaVersion,
     Topic,
     TopicPartition,
     UnavailableError,
@@ -555,3 +556,28 @@ def test_tables_and_a_search_agree_on_a_decimal_that_exceeds_its_precision(clien
     assert read_batches("tips", **client).read_all().equals(table)
     [total] = search_counts("tips", stats=["sum(fee)"], **client)
     assert total.stats == {"sum(fee)": 301.5}
+
+
+def test_the_subject_and_not_the_ids_orders_the_versions_of_a_schema(client):
+    def schema(*fields):
+        return Schema(json.dumps({"type": "record", "name": "Fee", "fields": fields}))
+
+    currency = {"name": "currency", "type": "string", "default": "EUR"}
+    versions = {
+        930: schema({"name": "amount", "type": "long"}),
+        920: schema({"name": "total", "type": "long", "aliases": ["amount"]}),
+        910: schema({"name": "cents", "type": "long", "aliases": ["total"]}, currency),
+    }
+    with Admin(**client) as admin, Producer(**client) as producer:
+        admin.import_schemas(
+            [SchemaVersion("dues-value", at, *each) for at, each in enumerate(versions.items(), 1)]
+        )
+        producer.send("dues", prefix(930) + b"\x14", partition=0).result()
+        assert read_table("dues", **client).select([0, 1]).to_pylist() == [
+            {"cents": 10, "currency": "EUR"}
+        ]
+        producer.send("dues", prefix(920) + b"\x28", partition=0).result()
+    with Consumer(auto_offset_reset="earliest", **client) as consumer:
+        consumer.assign([TopicPartition("dues", 0)])
+        batch = consumer.consume_arrow(WAIT_S, decode=True)
+    assert batch["total"].to_pylist() == [10, 20]

@@ -144,6 +144,7 @@ def _read(
                 while missing := observer.missing(batch):
                     schemas.update({key: run(lookups.look_up(client, key)) for key in missing})
                 observer.observe(batch)
+            run(lookups.order_versions(client, name, observer.keys, is_key=True))
 
         is_latest = None
         if latest:
@@ -158,7 +159,7 @@ def _read(
                 )
         selected = partial(_selected, spool, selection, is_latest)
         observe(columns := Columns(schemas), selected())
-        if (schema := run(lookups.look_up_latest(client, name))) is not None:
+        for schema in run(lookups.look_up_later_versions(client, name, columns.values)):
             columns.expect(schema)
         decoded = _with_same_columns(columns, selected, in_memory=in_memory)
         if as_text := columns.numbers_as_text():

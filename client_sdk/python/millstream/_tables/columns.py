@@ -1,11 +1,12 @@
 """Turns batches of stored records into batches of their fields. No I/O.
 
-The caller adds the schemas that ``missing`` returns, and lets ``observe`` see each batch before it
-is decoded. All batches that are decoded after the last observation have the same columns, unless
-an Avro decimal exceeds its precision. Only decoding reveals that, and it then widens the column.
+The caller adds the schemas that ``missing`` returns, lets ``observe`` see each batch, and orders
+the schemas of the ``Readers`` before it decodes the batch. All batches that are decoded after the
+last observation have the same columns, unless an Avro decimal exceeds its precision. Only decoding
+reveals that, and it then widens the column.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -45,17 +46,30 @@ class _Part(NamedTuple):
     payloads: Array
 
 
-class _Readers:
+class Readers:
     """The readers of a topic's keys, or of its values."""
 
     def __init__(self, schemas: Schemas) -> None:
         self._schemas = schemas
         # By id and message indexes. JSON without a schema is first, as if it were the oldest.
         self._readers: dict[tuple[int, tuple[int, ...]], Reader | str] = {(-1, ()): JsonReader()}
+        self._positions: dict[int, int] = {}
+        #: The schemas that have a reader, by id.
+        self.used: dict[int, pb.GetSchemaResponse] = {}
+
+    @property
+    def needs_order(self) -> bool:
+        """True if there are several schemas, and the last order lacks one of them."""
+        return len(self.used) > 1 and not self.used.keys() <= self._positions.keys()
+
+    def set_order(self, oldest_first: Sequence[int]) -> None:
+        """Take the order of the schemas' ids."""
+        self._positions = {schema_id: at for at, schema_id in enumerate(oldest_first)}
 
     def all(self) -> list[Reader]:
         """Return the readers from the oldest schema to the newest."""
-        readers = (self._readers[name] for name in sorted(self._readers))
+        names = sorted(self._readers, key=lambda name: (self._positions.get(name[0], -1), name))
+        readers = (self._readers[name] for name in names)
         return [reader for reader in readers if not isinstance(reader, str)]
 
     def of_decimals(self) -> list[AvroReader]:
@@ -68,6 +82,7 @@ class _Readers:
         return sum(reader.widen() for reader in self.of_decimals()) > 0
 
     def parts(self, groups: list[Group]) -> Iterator[_Part]:
+        """Divide rows by their readers."""
         for group in groups:
             if group.schema is None:
                 yield _Part(self._readers[-1, ()], group.rows, group.rests)
@@ -81,7 +96,9 @@ class _Readers:
                     yield _Part(reader, rows, payloads)
 
     def of(self, schema: pb.GetSchemaResponse, indexes: tuple[int, ...]) -> Reader | str:
+        """Return the reader of a schema or of its message, or the reason why it has none."""
         if (schema.id, indexes) not in self._readers:
+            self.used[schema.id] = schema
             try:
                 self._readers[schema.id, indexes] = new_reader(schema, indexes)
             except BAD_VALUE as error:
@@ -94,7 +111,7 @@ class Columns:
 
     def __init__(self, schemas: Schemas) -> None:
         self._schemas = schemas
-        self._values, self._keys = _Readers(schemas), _Readers(schemas)
+        self.values, self.keys = Readers(schemas), Readers(schemas)
         # The forms that all observed keys have. Without one, the keys are bytes.
         self._key_forms = {"text", "schema"}
         self._unified: tuple[list[Shape], Struct, Shape] | None = None
@@ -114,13 +131,13 @@ class Columns:
     def expect(self, schema: pb.GetSchemaResponse) -> None:
         """Add the columns of a schema that no observed record may have."""
         if schema.schema.type != pb.SCHEMA_TYPE_PROTOBUF:
-            self._values.of(schema, ())
-        elif len(self._values.all()) == 1:  # Only records show which of its messages is used.
-            self._values.of(schema, (0,))
+            self.values.of(schema, ())
+        elif len(self.values.all()) == 1:  # Only records show which of its messages is used.
+            self.values.of(schema, (0,))
 
     def observe(self, batch: Any) -> None:
         """Extend the columns for a batch."""
-        for part in self._values.parts(_groups(batch, "value")):
+        for part in self.values.parts(_groups(batch, "value")):
             if not isinstance(part.reader, str):
                 part.reader.observe(part.payloads)
         if self._key_forms:
@@ -133,12 +150,12 @@ class Columns:
     def _can_decode_keys(self, groups: list[Group]) -> bool:
         if any(one.schema is None or self._schemas.get(one.schema) is None for one in groups):
             return False
-        for reader, _, payloads in self._keys.parts(groups):
+        for reader, _, payloads in self.keys.parts(groups):
             if isinstance(reader, str):
                 return False
             reader.observe(payloads)
             while read(reader, payloads)[1]:
-                if not self._keys.widen():
+                if not self.keys.widen():
                     return False
         return True
 
@@ -156,18 +173,18 @@ class Columns:
 
     def may_widen(self) -> bool:
         """Return True if decoding a batch can still change the columns."""
-        return bool(self._values.of_decimals())
+        return bool(self.values.of_decimals())
 
     def decode(self, batch: Any) -> Any:
         """Return the fields of an observed batch, with the columns about its records."""
         values, key = self._shapes()
         problems: Problems = {}
-        parts = self._values.parts(_groups(batch, "value"))
+        parts = self.values.parts(_groups(batch, "value"))
         fields = _decoded(parts, len(batch), values, problems, as_fields=True).flatten()
-        if problems and self._values.widen():
+        if problems and self.values.widen():
             return self.decode(batch)
         if self._key_forms == {"schema"}:
-            keys = _decoded(self._keys.parts(_groups(batch, "key")), len(batch), key, problems)
+            keys = _decoded(self.keys.parts(_groups(batch, "key")), len(batch), key, problems)
         else:
             keys = batch["key"].cast(key.type)
         times, of_times = limited_values(batch["timestamp"], _TIMESTAMP, "@timestamp")
@@ -182,8 +199,8 @@ class Columns:
 
     def _shapes(self) -> tuple[Struct, Shape]:
         """Return the shapes of all values and of all keys."""
-        of_values = [reader.shape for reader in self._values.all()]
-        of_keys = [reader.shape for reader in self._keys.all()]
+        of_values = [reader.shape for reader in self.values.all()]
+        of_keys = [reader.shape for reader in self.keys.all()]
         if self._key_forms != {"schema"}:
             of_keys = [shapes.TEXT if self._key_forms else shapes.BYTES]
         if self._unified is None or self._unified[0] != of_values + of_keys:
@@ -207,7 +224,7 @@ class KeyIdentities:
     """
 
     def __init__(self, schemas: Schemas) -> None:
-        self._schemas, self._readers = schemas, _Readers(schemas)
+        self._schemas, self.keys = schemas, Readers(schemas)
         self._named: set[SchemaKey | None] = set()
         self._type_names: set[str] = set()
         #: Why a key with a schema had to keep its stored bytes, if any did.
@@ -224,7 +241,7 @@ class KeyIdentities:
         """Note the schemas of a batch's keys."""
         groups = self._known_groups(batch)
         self._named.update(group.schema for group in groups)
-        for part in self._readers.parts(groups):
+        for part in self.keys.parts(groups):
             if not isinstance(part.reader, str):
                 part.reader.observe(part.payloads)
                 self._type_names.add(part.reader.type_name)
@@ -237,11 +254,11 @@ class KeyIdentities:
             self.problem = f"the keys have the types {', '.join(sorted(self._type_names))}"
             return batch
         shape: Shape = shapes.NULL
-        for reader in self._readers.all():
+        for reader in self.keys.all():
             shape = shapes.unified(shape, reader.shape)
         groups = self._known_groups(batch)
         problems: Problems = {}
-        keys = _decoded(self._readers.parts(groups), len(batch), shapes.portable(shape), problems)
+        keys = _decoded(self.keys.parts(groups), len(batch), shapes.portable(shape), problems)
         spelled = isolating(_spelled, keys, pa.binary(), problems)
         is_decoded = np.zeros(len(batch), bool)
         for group in groups:

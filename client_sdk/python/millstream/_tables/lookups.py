@@ -1,19 +1,24 @@
 """Looks up the schemas that a consumer's tables need."""
 
 import asyncio
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from itertools import dropwhile, pairwise
 from typing import TYPE_CHECKING, Any
 
 from millstream._client.async_client import AsyncClient
-from millstream._client.schema_methods import GET_SCHEMA, GET_SCHEMA_VERSION
+from millstream._client.schema_methods import GET_SCHEMA, LIST_SUBJECTS
 from millstream._errors import PermissionDeniedError, UnavailableError, UnknownResourceError
 from millstream._typed.decoding import lookup_request
 from millstream.record.schema_ids import SchemaKey
+from millstream.shared.schema_versions import main_subject, oldest_first, subject_of
 from millstream.v1 import schema_service_pb2 as pb
 
 if TYPE_CHECKING:
-    from millstream._tables.columns import Columns
+    from millstream._tables.columns import Columns, Readers
 
+_ALIASES = re.compile(r'"aliases"\s*:\s*\[[^\]]*')
 # An unknown schema is looked up again after this time, because it may have been imported.
 _UNKNOWN_FOR_MS = 10_000
 
@@ -26,14 +31,71 @@ async def look_up(client: AsyncClient, key: SchemaKey) -> pb.GetSchemaResponse |
         return None
 
 
-async def look_up_latest(client: AsyncClient, topic: str) -> pb.GetSchemaResponse | None:
-    """Return the latest schema of a topic's values, if there is one that this client may read."""
-    try:
-        request = pb.GetSchemaVersionRequest(subject=f"{topic}-value")
-        found = await client.call(GET_SCHEMA_VERSION, request)
-    except UnknownResourceError, PermissionDeniedError:
-        return None
-    return await look_up(client, found.version.id)
+async def order_versions(
+    client: AsyncClient, topic: str, readers: "Readers", *, is_key: bool
+) -> None:
+    """Put the schemas of a topic's keys or values into the order of their subjects."""
+    if readers.needs_order:
+        subjects = await _subjects_of(client, topic, readers, is_key=is_key, with_schemas=False)
+        readers.set_order(oldest_first(subjects, readers.used))
+
+
+async def look_up_later_versions(
+    client: AsyncClient, topic: str, readers: "Readers"
+) -> list[pb.GetSchemaResponse]:
+    """Order the schemas of the values, and return the versions that affect the columns although no
+    observed record has them."""
+    subjects = await _subjects_of(client, topic, readers, is_key=False, with_schemas=True)
+    readers.set_order(oldest_first(subjects, readers.used))
+    later_ids = dict.fromkeys(each for own in subjects for each in _later_ids(own, readers.used))
+    schemas = [await look_up(client, each) for each in later_ids if each not in readers.used]
+    return list(filter(None, schemas))
+
+
+def _later_ids(versions: Sequence[pb.SchemaVersion], used: Collection[int]) -> Iterator[int]:
+    """Yield the latest version, and those after a used one whose aliases may have changed. A field
+    that was renamed twice is connected only by the version in between."""
+    following = list(dropwhile(lambda version: version.id not in used, versions))
+    for before, version in pairwise(following):
+        if version.type == pb.SCHEMA_TYPE_AVRO and (
+            _ALIASES.findall(version.schema.text) != _ALIASES.findall(before.schema.text)
+            or version.schema.references != before.schema.references
+        ):
+            yield version.id
+    yield from [version.id for version in versions if not version.deleted][-1:]
+
+
+async def _subjects_of(
+    client: AsyncClient, topic: str, readers: "Readers", *, is_key: bool, with_schemas: bool
+) -> list[list[pb.SchemaVersion]]:
+    """Return the versions of the subjects in which the used schemas evolve, the main one last."""
+    main_name = main_subject(topic, is_key=is_key)
+    main = await _versions_of(client, main_name, with_schemas=with_schemas)
+    names = set()
+    for schema_id in readers.used.keys() - {version.id for version in main}:
+        request = pb.GetSchemaRequest(id=schema_id, include_removed=True, include_versions=True)
+        versions = (await client.call(GET_SCHEMA, request)).versions
+        names.add(subject_of(topic, ((one.subject, one) for one in versions), is_key=is_key))
+    others = sorted(names - {main_name})
+    return [*[await _versions_of(client, name, with_schemas=with_schemas) for name in others], main]
+
+
+async def _versions_of(
+    client: AsyncClient, subject: str, *, with_schemas: bool
+) -> list[pb.SchemaVersion]:
+    """Return no versions if the subject does not exist, or if this client may not read it."""
+    request = pb.ListSubjectsRequest(
+        subject=subject, include_deleted=True, include_schemas=with_schemas
+    )
+    versions: list[pb.SchemaVersion] = []
+    with suppress(UnknownResourceError, PermissionDeniedError):
+        while True:
+            page = await client.call(LIST_SUBJECTS, request)
+            versions += (version for each in page.subjects for version in each.versions)
+            if not page.next_page_token:
+                break
+            request.page_token = page.next_page_token
+    return versions
 
 
 def check_not_restored(client: AsyncClient, restores: int) -> None:
@@ -68,6 +130,9 @@ class ConsumedTables:
             self._lookup = self._lookup or asyncio.create_task(self._look_up(missing))
             return None
         columns.observe(batch)
+        if columns.values.needs_order or columns.keys.needs_order:
+            self._lookup = self._lookup or asyncio.create_task(self._order(topic, columns))
+            return None
         decoded = columns.decode(batch).replace_schema_metadata(batch.schema.metadata)
         if self._client.now_ms() >= self._forget_unknown_at_ms:
             for key in [key for key, schema in self._schemas.items() if schema is None]:
@@ -89,6 +154,10 @@ class ConsumedTables:
         """Stop a lookup in progress. No poll will raise its error."""
         if self._lookup is not None and not self._lookup.cancel() and not self._lookup.cancelled():
             self._lookup.exception()
+
+    async def _order(self, topic: str, columns: "Columns") -> None:
+        await order_versions(self._client, topic, columns.values, is_key=False)
+        await order_versions(self._client, topic, columns.keys, is_key=True)
 
     async def _look_up(self, keys: Sequence[SchemaKey]) -> None:
         schemas = self._schemas  # A restore replaces them.
