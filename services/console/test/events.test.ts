@@ -67,8 +67,14 @@ test("downloads have the decoded content, and lose no byte of a value without it
     expect(JSON.parse(jsonLine(line)).valueBase64).toBe("AAAAAAH/");
     expect(textLine(line)).toContain("00 00 00 00 01 ff");
     const parts = csvParts(["n"], ["1\r\n", "2\r\n"], [inexactValue(line), ""]);
-    expect(parts.slice(1)).toEqual(['1,"AAAAAAH/"\r\n', '2,""\r\n']);
+    expect(parts.slice(1)).toEqual(['1,"AAAAAAH/"\r\n', "2,\r\n"]);
   }
+});
+
+test("CSV writes a field as a number only if it is a JSON number", () => {
+  const line = eventOf(`{"zip":"007","version":"1.10","total":-1.10,"ns":[1,2]}`);
+  const row = csvLine(line, ["timestamp", "zip", "version", "total", "ns", "absent", "@offset"]);
+  expect(row).toMatch(/Z","007","1.10",-1.10,"1, 2",,\d+\r\n$/);
 });
 
 test.each([

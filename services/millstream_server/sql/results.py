@@ -10,7 +10,7 @@ import duckdb
 import msgspec
 import pyarrow
 
-from millstream_server.cli.commands.logs.csv_writer import csv_lines, safe_cell
+from millstream_server.cli.commands.logs.csv_cells import csv_lines
 from millstream_server.cli.commands.logs.parquet import ParquetFile
 from millstream_server.cli.commands.logs.rendering.json_lines import json_lines
 from millstream_server.cli.commands.logs.screen import Screen
@@ -39,7 +39,7 @@ def print_result(
     is_json = [kind.id in _NESTED_TYPES or str(kind) == "JSON" for kind in result.types]
     is_text = form in ("text", "wide")
     if form == "csv":
-        screen.write(csv_lines([map(safe_cell, names)]))
+        screen.write(csv_lines([names]))
     is_empty = True
     size = _ROWS_PER_TABLE if is_text else _ROWS_PER_BATCH
     for rows in _row_lists(screen, _printable(result, iso_times=not is_text), size, rows_max):
@@ -47,7 +47,7 @@ def print_result(
         if is_text:
             screen.write_rows(table_rows(names, rows, screen.width, clips=form == "text"))
         elif form == "csv":
-            screen.write(csv_lines(map(_csv_cell, row) for row in rows))
+            screen.write(csv_lines(rows))
         else:
             values = (map(_json_value, row, is_json) for row in rows)
             screen.write(json_lines(dict(zip(names, row, strict=True)) for row in values))
@@ -99,14 +99,6 @@ def _row_lists(
         yield rows[:rows_max]
         if len(rows) > rows_max:
             screen.note(f"These are the first {rows_max} rows, and there are more: use --all.")
-
-
-def _csv_cell(value: object) -> object:
-    if isinstance(value, bool):
-        return str(value).lower()
-    if isinstance(value, Decimal):
-        return format(value, "f")
-    return safe_cell(value) if isinstance(value, str) else value
 
 
 def _json_value(value: Any, is_json: bool) -> object:

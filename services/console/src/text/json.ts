@@ -50,6 +50,11 @@ export function writeJson(value: unknown, indent?: number): string {
   return JSON.stringify(value, null, indent).replace(EXACT_NUMBER, "$1");
 }
 
+/** True for a number in the result of `parseJson`. */
+export function isJsonNumber(value: unknown): boolean {
+  return typeof value === "number" || (typeof value === "string" && value.startsWith(EXACT));
+}
+
 /** Returns a string without quotes, and any other value as JSON. */
 export function jsonText(value: unknown): string {
   return typeof value === "string" && !value.startsWith(EXACT) ? value : writeJson(value);

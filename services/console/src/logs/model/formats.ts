@@ -2,11 +2,11 @@
 
 import type { DecodedData } from "@millstream/v1/search_service_pb";
 import { hex, utf8Text } from "../../text/bytes";
-import { csvFile, csvRow } from "../../text/csv";
+import { type Cell, csvFile, csvRow } from "../../text/csv";
 import { escaped } from "../../text/escapes";
 import { parseJson, writeJson } from "../../text/json";
 import { iso } from "../../text/times";
-import { cellText } from "./columns";
+import { cellText, isNumberCell } from "./columns";
 import type { Line } from "./line";
 
 const HEX_WIDTH = 16;
@@ -82,13 +82,17 @@ export function csvHeader(columns: readonly string[]): string[] {
   return ["timestamp", ...new Set([...columns, "message", "exception"])];
 }
 
-export function csvLine(line: Line, header: readonly string[]): string {
+function csvCell(line: Line, name: string): Cell {
   // A line without a message would otherwise lose all its content.
-  const cell = (name: string) =>
-    name === "message" ? line.message || line.text : cellText(line, name);
+  if (name === "message") return line.message || line.text;
+  const text = cellText(line, name);
+  return isNumberCell(line, name) ? { digits: text } : text || undefined;
+}
+
+export function csvLine(line: Line, header: readonly string[]): string {
   // Times of one length sort correctly as text.
   const time = iso(line.timestampMs).replace(/(:\d\d)Z$/, "$1.000Z");
-  return csvRow([time, ...header.slice(1).map(cell)]);
+  return csvRow([time, ...header.slice(1).map((name) => csvCell(line, name))]);
 }
 
 /** Returns the value in Base64 if its text does not preserve its bytes, and otherwise nothing. */
@@ -99,8 +103,9 @@ export function inexactValue({ value, decoding }: Line): string {
 /** Joins a header and rows of `csvLine`. If any row has an `inexactValue`, these get a column. */
 export function csvParts(header: readonly string[], rows: string[], inexactValues: string[]) {
   if (!inexactValues.some(Boolean)) return [csvFile([header]), ...rows];
-  // An apostrophe before a leading + would corrupt the bytes, and Base64 cannot call a function.
-  const widened = rows.map((row, index) => `${row.slice(0, -2)},"${inexactValues[index]}"\r\n`);
+  const widened = rows.map(
+    (row, index) => `${row.slice(0, -2)},${csvRow([inexactValues[index] || undefined])}`,
+  );
   return [csvFile([[...header, "value_base64"]]), ...widened];
 }
 

@@ -3,7 +3,7 @@
 import type { SubscribedRecord } from "@millstream/v1/broker_service_pb";
 import type { DecodedData, LogLine, SearchHit } from "@millstream/v1/search_service_pb";
 import { hex, readableText } from "../../text/bytes";
-import { hasMembers, jsonText, parseJson } from "../../text/json";
+import { hasMembers, isJsonNumber, jsonText, parseJson } from "../../text/json";
 import { classOf, type LevelClass } from "./levels";
 import schema from "./schema.json";
 
@@ -17,6 +17,8 @@ export interface Field {
   value: string | undefined;
   /** False for an empty object or array, and for a value that is nested too deeply. */
   searchable: boolean;
+  /** True for a JSON number, and not for a text that looks like one. */
+  isNumber?: boolean;
 }
 
 /** An exception. Its frame is the innermost one. */
@@ -72,7 +74,8 @@ function flatten(
 ): void {
   if (fields.length >= FIELDS_MAX) return;
   if (!hasMembers(value)) {
-    fields.push({ name, value: value === null ? undefined : jsonText(value), searchable: true });
+    const text = value === null ? undefined : jsonText(value);
+    fields.push({ name, value: text, searchable: true, isNumber: isJsonNumber(value) });
     return;
   }
   const entries = Object.entries(value);

@@ -87,7 +87,7 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
           ["csv", "CSV, with the chosen columns"],
           ["txt", "Text"],
         ]}
-        hint={`The file has at most the newest ${count(LINES_MAX)} hits, sorted from old to new.`}
+        hint={`The file has at most the newest ${count(LINES_MAX)} hits, sorted from old to new. JSON is the exact export. In CSV, an apostrophe precedes text that a spreadsheet would run as a formula.`}
       />
       {status && <Notice tone={status.tone}>{withCode(status.text)}</Notice>}
     </FormDialog>

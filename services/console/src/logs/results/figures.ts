@@ -3,6 +3,7 @@
 import { PatternChange, type PatternSummary } from "@millstream/v1/search_patterns_pb";
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { sentence } from "../../api/failure";
+import type { Cell } from "../../text/csv";
 import { counted } from "../../text/numbers";
 import { iso } from "../../text/times";
 import { digitsOf } from "../chart/statistics";
@@ -11,7 +12,7 @@ import type { View } from "../model/view";
 import type { PatternScan } from "../patterns/use_patterns";
 
 export interface Figures {
-  rows: (string | number | bigint | undefined)[][];
+  rows: Cell[][];
   /** Sentences about the data that the rows lack. Empty if they are complete. */
   omission: string;
 }
@@ -51,11 +52,12 @@ export function groupFigures({ responses = [], progress }: GroupScan, view: View
   const { asTable, groupBy, statistic } = view;
   const rows = responses
     .flatMap(({ counts }) => counts)
+    .sort((a, b) => Number(a.bucketStartMs ?? 0) - Number(b.bucketStartMs ?? 0))
     .map(({ bucketStartMs, values, count, statistics }) => [
       ...(asTable ? [] : [iso(Number(bucketStartMs))]),
       ...values,
       count,
-      ...statistics.map(digitsOf),
+      ...statistics.map(digitsOf).map((digits) => (digits ? { digits } : undefined)),
     ]);
   const titles = [...(asTable ? [] : ["time"]), ...groupBy, "count", statistic];
   return { rows: [titles.filter(Boolean), ...rows], omission: omissionOf(progress) };

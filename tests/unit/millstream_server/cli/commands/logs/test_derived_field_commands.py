@@ -77,7 +77,7 @@ def test_outputs_have_the_fields_of_a_text_line_only_when_asked(run, address):
     assert json.loads(run("search access --fields *"))["fields"]["status"] == "502"
     out = run("search access --fields @route,user_agent,absent --format csv")
     header, row = csv.reader(out.splitlines())
-    assert header[4:] == ["@route", "user_agent", "absent", "line"]
+    assert header[4:] == ["'@route", "user_agent", "absent", "line"]
     assert row[4:] == ["/cart/<*>", "'=cmd()", "", ACCESS]
     hits = millstream.search("access", fields="status", bootstrap_servers=address)
     assert hits.arrow_batches().read_all()["fields"].to_pylist() == ['{"status": "502"}']

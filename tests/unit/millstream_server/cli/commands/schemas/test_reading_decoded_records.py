@@ -182,6 +182,14 @@ def test_consume_with_decode_explains_a_binary_value_without_a_schema(address, s
     assert b"Problem" not in output("consume", "unframed", "-e", "--format", "jsonl")
 
 
+def test_csv_writes_a_field_as_a_number_only_if_it_is_a_json_number(address, admin, output):
+    admin.create_topics([NewTopic("typed", 1, configs={"search.mode": "events"})])
+    with Producer(bootstrap_servers=address) as producer:
+        producer.send("typed", '{"zip":"007","v":"1.10","a":{"sum":-1.10},"user":"ada;=1"}')
+    printed = output("search", "typed", "--fields", "zip,v,a.sum,absent,user", "--format", "csv")
+    assert b""","typed",0,0,"007","1.10",-1.10,,"ada;'=1",""" in printed
+
+
 def test_a_named_field_with_objects_is_their_json(address, admin, output):
     admin.create_topics([NewTopic("nested", 1, configs={"search.mode": "events"})])
     with Producer(bootstrap_servers=address) as producer:
@@ -275,7 +283,7 @@ def test_exports_keep_their_columns_and_warn_once_of_replaced_bytes(
         assert main(["search", "shop", "@offset>=3", "--format", form, "-b", address]) == 0
         printed[form], err = capsysbinary.readouterr()
         assert err.count(b"shop:0@3 is not UTF-8") == err.count(b"add --with-bytes") == 1
-    assert printed["csv"].startswith(b"timestamp,topic,partition,offset,line\n")
+    assert printed["csv"].startswith(b'"timestamp","topic","partition","offset","line"\n')
     file = pyarrow.parquet.read_table(io.BytesIO(printed["parquet"]))
     assert frame.column_names == file.column_names
     assert (frame.num_columns, frame.column_names[-1]) == (17, "headers")
