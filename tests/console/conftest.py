@@ -33,14 +33,20 @@ def other_origins():
 
 
 @pytest.fixture
-def page(browser, cluster, other_origins):
+def time_zone():
+    """The time zone of a module's pages."""
+    return "UTC"
+
+
+@pytest.fixture
+def page(browser, cluster, other_origins, time_zone):
     """A tab for the first broker of the module's ``cluster``. The test fails if any of its tabs
     has an error, violates the content security policy, or sends a request to another host."""
     origin = f"http://{address_of(cluster)}"
     context = browser.new_context(
         base_url=origin,
         viewport={"width": 1280, "height": 900},
-        timezone_id="UTC",
+        timezone_id=time_zone,
         reduced_motion="reduce",
         permissions=["clipboard-read", "clipboard-write"],
     )

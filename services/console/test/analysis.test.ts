@@ -8,7 +8,7 @@ import { namesParam, viewOf, viewParams } from "../src/logs/model/view";
 import { Scan } from "../src/logs/search/scan";
 import { jsonLineOf } from "./records";
 
-const AXIS = { intervalMs: 10, originMs: 0, firstMs: 100, length: 3 };
+const AXIS = { intervalMs: 10, firstMs: 100, length: 3 };
 const by = (statistic: string) => ({ groupBy: ["x"], statistic });
 
 function group(

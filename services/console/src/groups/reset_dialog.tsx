@@ -6,12 +6,13 @@ import { useState } from "react";
 import { coordinator } from "../api/clients";
 import { checkResults } from "../api/failure";
 import { count, counted, sum, UNKNOWN } from "../text/numbers";
-import { HOUR_MS, inputTime, zone } from "../text/times";
+import { HOUR_MS, inputTime } from "../text/times";
 import { FormDialog } from "../ui/dialog";
 import { Input, Select } from "../ui/fields";
 import { Notice } from "../ui/notices";
 import { Loaded } from "../ui/states";
 import { Table } from "../ui/table";
+import { TimeInput } from "../ui/time_input";
 import { Fencing } from "./fencing";
 
 const TARGETS = [
@@ -149,14 +150,7 @@ export function ResetDialog({ lag, onClose }: { lag: GroupLag; onClose: () => vo
         options={TARGETS}
       />
       {target === "timestampMs" && (
-        <Input
-          label={`Time (${zone()})`}
-          type="datetime-local"
-          step={1}
-          required
-          value={time}
-          onChange={(event) => setTime(event.target.value)}
-        />
+        <TimeInput label="Time" defaultValue={time} onChange={setTime} />
       )}
       {(target === "last" || target === "offset") && (
         <Input

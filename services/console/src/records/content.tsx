@@ -6,7 +6,7 @@ import { href, setParams, useRoute } from "../route";
 import { hex, readableText } from "../text/bytes";
 import { escaped } from "../text/escapes";
 import { counted } from "../text/numbers";
-import { dateTime, iso, zone } from "../text/times";
+import { iso, zonedDateTime } from "../text/times";
 import { Choice } from "../ui/fields";
 import { Card } from "../ui/layout";
 
@@ -52,9 +52,7 @@ export function Content({ line }: { line: Line }) {
               </div>
               <div>
                 <dt>time</dt>
-                <dd>
-                  {dateTime(timestampMs)} {zone()}
-                </dd>
+                <dd>{zonedDateTime(timestampMs)}</dd>
               </div>
               <div>
                 <dt>timestamp</dt>

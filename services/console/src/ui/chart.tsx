@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "react";
 import uPlot from "uplot";
 import { useStore } from "../store";
 import { compact, UNKNOWN } from "../text/numbers";
-import { clock, DAY_MS, dateTime, day, preciseClock } from "../text/times";
+import { clock, DAY_MS, day, intervalStart, preciseClock, zonedDateTime } from "../text/times";
 import { color, theme } from "./theme";
 
 export interface Series {
@@ -182,7 +182,8 @@ function options(latest: { current: Props }, onHover: (point?: Point) => void): 
             const point = pointAt(plot, latest.current, event.offsetX, event.offsetY);
             const fromMs = timesMs[point.index];
             if (onPick) onPick(point);
-            else if (barMs && fromMs !== undefined) onSelect?.(fromMs, fromMs + barMs);
+            else if (barMs && fromMs !== undefined)
+              onSelect?.(fromMs, intervalStart(fromMs, barMs, 1));
           }),
       ],
     },
@@ -230,7 +231,7 @@ export function Chart(props: Props) {
       <div ref={holder} role="img" aria-label={props.label} style={{ height: props.height }} />
       {hoveredMs !== undefined && (
         <div className={`chart-tip ${side}`} style={{ left }} aria-hidden>
-          <strong>{dateTime(hoveredMs)}</strong>
+          <strong>{zonedDateTime(hoveredMs)}</strong>
           {props.series.map(({ name, color, values, texts }, index) => {
             const value = values[hovered?.index ?? 0] ?? null;
             const isPicked = props.onPick && index === hovered?.series;

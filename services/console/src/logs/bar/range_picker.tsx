@@ -3,11 +3,12 @@
 import { useState } from "react";
 import { createPortal } from "react-dom";
 import type { Params } from "../../route";
-import { HOUR_MS, inputTime, period as periodText, zone } from "../../text/times";
+import { HOUR_MS, inputTime, period as periodText } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Dialog } from "../../ui/dialog";
-import { Input, textOf } from "../../ui/fields";
+import { textOf } from "../../ui/fields";
 import { Notice } from "../../ui/notices";
+import { TimeInput } from "../../ui/time_input";
 import { ALL_TIME, type Period, periodParams, type Spec } from "../model/spec";
 
 const PRESETS = new Map([
@@ -84,22 +85,8 @@ function PeriodDialog({
           onClose();
         }}
       >
-        <Input
-          label={`From (${zone()})`}
-          name="from"
-          type="datetime-local"
-          step={1}
-          required
-          defaultValue={inputTime(fromMs)}
-        />
-        <Input
-          label={`To (${zone()})`}
-          name="to"
-          type="datetime-local"
-          step={1}
-          required
-          defaultValue={inputTime(period.toMs)}
-        />
+        <TimeInput label="From" name="from" defaultValue={inputTime(fromMs)} />
+        <TimeInput label="To" name="to" defaultValue={inputTime(period.toMs)} />
         {isReversed && <Notice tone="bad">The end must be later than the start.</Notice>}
         <footer>
           <Button onClick={onClose}>Cancel</Button>

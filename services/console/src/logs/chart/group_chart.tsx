@@ -3,6 +3,7 @@
 import { navigate, type Params } from "../../route";
 import { escaped } from "../../text/escapes";
 import { compact, counted, decimal, duration } from "../../text/numbers";
+import { intervalStart } from "../../text/times";
 import { Chart } from "../../ui/chart";
 import { PageNotice } from "../../ui/notices";
 import type { Axis } from "../model/buckets";
@@ -35,7 +36,7 @@ export function GroupChart({ graph, axis, pinned, statistic, height, hrefOf }: P
   function showLines(startMs: number, condition = "") {
     const fromMs = pinned.since ? Date.parse(pinned.since) : -Infinity;
     const toMs = pinned.until ? Date.parse(pinned.until) : Infinity;
-    const endMs = Math.min(startMs + axis.intervalMs, toMs);
+    const endMs = Math.min(intervalStart(startMs, axis.intervalMs, 1), toMs);
     navigate(hrefOf(condition, periodParams(Math.max(startMs, fromMs), endMs)));
   }
 

@@ -4,7 +4,7 @@ import { create } from "@bufbuild/protobuf";
 import { type SearchCount, SearchCountSchema } from "@millstream/v1/search_service_pb";
 import { oneLine } from "../../text/escapes";
 import { compareNumbers } from "../../text/numbers";
-import type { Axis } from "../model/buckets";
+import { type Axis, bucketIndex, bucketStart } from "../model/buckets";
 import { classOf } from "../model/levels";
 import type { View } from "../model/view";
 import { digitsOf, figureWriter, isCount, parseStatistic } from "./statistics";
@@ -56,8 +56,7 @@ export function graphOf(
   axis: Axis,
   { groupBy, statistic }: Pick<View, "groupBy" | "statistic">,
 ): Graph {
-  const bucketOf = (group: SearchCount) =>
-    Math.round((Number(group.bucketStartMs) - axis.firstMs) / axis.intervalMs);
+  const bucketOf = (group: SearchCount) => bucketIndex(axis, Number(group.bucketStartMs));
   const isNear = (bucket: number) =>
     bucket >= -MARGIN_BUCKETS && bucket < axis.length + MARGIN_BUCKETS;
   const buckets = [...new Set(groups.map(bucketOf))].filter(isNear);
@@ -105,7 +104,7 @@ export function graphOf(
   const classes = sorted.map(({ name }) => classOf(name));
   const hasLevelColors = groupBy.join() === "level" && new Set(classes).size === classes.length;
   return {
-    timesMs: Array.from({ length }, (_, index) => axis.firstMs + (first + index) * axis.intervalMs),
+    timesMs: Array.from({ length }, (_, index) => bucketStart(axis, first + index)),
     series: sorted.map((series, index) => ({
       ...series,
       color: hasLevelColors ? `level-${classes[index]}` : `chart-${(index % COLORS) + 1}`,

@@ -1,10 +1,11 @@
 /** Asks the cluster for the counts or the statistic of a chart. */
 
-import { search as call } from "../../api/clients";
+import { search as searchCall } from "../../api/clients";
 import { HOUR_MS } from "../../text/times";
 import { axisOf } from "../model/buckets";
 import type { Period, Spec } from "../model/spec";
 import type { View } from "../model/view";
+import { inBuckets } from "../search/local_counts";
 import { findOldest } from "../search/reading";
 import { useScan } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
@@ -25,8 +26,8 @@ export async function* groupResponses(
     totals,
     statistics: statistic ? [statistic] : [],
     ...(groupBy.length ? { top, topBy: statistic } : {}),
-    ...(asTable ? {} : { intervalMs: BigInt(axis.intervalMs), originMs: BigInt(axis.originMs) }),
   };
+  const call = asTable ? searchCall : inBuckets(searchCall, axis);
   for await (const { counts, progress } of call({ ...spec, count }, options)) {
     yield { counts, progress, axis };
   }

@@ -1,5 +1,6 @@
-/** The numbers of hits in equal periods of time, for each class of levels. */
+/** The numbers of hits in periods of the local clock, for each class of levels. */
 
+import { intervalNumber, intervalStart } from "../../text/times";
 import { CLASSES, type LevelClass } from "./levels";
 
 const BUCKETS_MAX = 130;
@@ -12,9 +13,8 @@ const INTERVALS_MS = [
 ];
 
 export interface Axis {
+  /** A bucket is shorter or longer if the clock changes during it. */
   intervalMs: number;
-  /** A local midnight, at which a bucket begins. */
-  originMs: number;
   firstMs: number;
   length: number;
 }
@@ -23,24 +23,27 @@ export interface Axis {
 export function axisOf(fromMs: number, toMs: number, bucketsMax: number): Axis {
   const shortest = Math.max(1, toMs - fromMs) / bucketsMax;
   const intervalMs = INTERVALS_MS.find((ms) => ms >= shortest) ?? Math.ceil(shortest / DAY) * DAY;
-  const originMs = new Date(fromMs).setHours(0, 0, 0, 0) || 0;
-  const firstMs = fromMs - ((fromMs - originMs) % intervalMs);
-  const length = Math.max(1, Math.ceil((toMs - firstMs) / intervalMs));
-  return { intervalMs, originMs, firstMs, length };
+  const firstMs = intervalStart(fromMs, intervalMs);
+  const length = Math.max(1, intervalNumber(firstMs, intervalMs, Math.ceil(toMs) - 1) + 1);
+  return { intervalMs, firstMs, length };
+}
+
+/** Returns the index of the bucket that contains a time. It may lie outside the axis. */
+export function bucketIndex({ firstMs, intervalMs }: Axis, timeMs: number): number {
+  return intervalNumber(firstMs, intervalMs, timeMs);
+}
+
+export function bucketStart({ firstMs, intervalMs }: Axis, index: number): number {
+  return intervalStart(firstMs, intervalMs, index);
 }
 
 export class Buckets {
-  readonly intervalMs: number;
-  readonly originMs: number;
-  #firstMs: number;
+  #axis: Axis;
   readonly #counts: Record<LevelClass, number[]>;
 
   constructor(fromMs: number, toMs: number) {
-    const { intervalMs, originMs, firstMs, length } = axisOf(fromMs, toMs, BUCKETS_MAX);
-    this.intervalMs = intervalMs;
-    this.originMs = originMs;
-    this.#firstMs = firstMs;
-    const zeros = () => Array<number>(length).fill(0);
+    this.#axis = axisOf(fromMs, toMs, BUCKETS_MAX);
+    const zeros = () => Array<number>(this.#axis.length).fill(0);
     this.#counts = {
       error: zeros(),
       warning: zeros(),
@@ -50,21 +53,24 @@ export class Buckets {
     };
   }
 
+  get axis(): Axis {
+    return this.#axis;
+  }
+
   /** A time outside the buckets, such as that of a sender with a wrong clock, counts towards the
    * nearest bucket. */
   add(timeMs: number, level: LevelClass, count: number): void {
     const counts = this.#counts[level];
-    const index = Math.floor((timeMs - this.#firstMs) / this.intervalMs);
+    const index = bucketIndex(this.#axis, timeMs);
     const nearest = Math.max(0, Math.min(counts.length - 1, index));
     counts[nearest] = (counts[nearest] ?? 0) + count;
   }
 
   /** Drops the oldest buckets and adds new ones, until the last bucket includes `nowMs`. */
   slideTo(nowMs: number): void {
-    const { length } = this.#counts.error;
-    const steps = Math.floor((nowMs - this.#firstMs) / this.intervalMs) + 1 - length;
+    const steps = bucketIndex(this.#axis, nowMs) + 1 - this.#axis.length;
     if (steps <= 0) return;
-    this.#firstMs += steps * this.intervalMs;
+    this.#axis = { ...this.#axis, firstMs: bucketStart(this.#axis, steps) };
     for (const counts of Object.values(this.#counts)) {
       counts.push(...counts.splice(0, steps).fill(0));
     }
@@ -76,8 +82,8 @@ export class Buckets {
       return { name, color: `level-${name}`, values, total: values.reduce((a, b) => a + b) };
     });
     return {
-      intervalMs: this.intervalMs,
-      timesMs: this.#counts.error.map((_, index) => this.#firstMs + index * this.intervalMs),
+      intervalMs: this.#axis.intervalMs,
+      timesMs: this.#counts.error.map((_, index) => bucketStart(this.#axis, index)),
       series: series.filter((one) => one.total),
       total: series.reduce((total, one) => total + one.total, 0),
     };

@@ -1,6 +1,7 @@
 /** A search as a command for the terminal. */
 
 import { shellWord } from "../../text/escapes";
+import { withUtc } from "../../text/times";
 import type { Spec } from "./spec";
 import { listsPatterns, type View } from "./view";
 
@@ -12,7 +13,7 @@ export function tabWords(view: View, newSince: string, intervalMs: number | unde
     return [
       "patterns",
       ...(tab === "problems" ? ["--problems"] : []),
-      ...(view.onlyNew && newSince ? ["--new-since", newSince] : []),
+      ...(view.onlyNew && newSince ? ["--new-since", withUtc(newSince)] : []),
     ];
   }
   const every = intervalMs && (intervalMs % 1000 ? `${intervalMs}ms` : `${intervalMs / 1000}s`);
@@ -32,8 +33,8 @@ export function command(start: readonly string[], spec: Spec, address: URL): str
   const words = [
     ...["millstream", ...start, "-b", server],
     ...(isSecure ? ["-X", "security.protocol=SSL"] : []),
-    ...(spec.since && start[0] !== "tail" ? ["--since", spec.since] : []),
-    ...(spec.until ? ["--until", spec.until] : []),
+    ...(spec.since && start[0] !== "tail" ? ["--since", withUtc(spec.since)] : []),
+    ...(spec.until ? ["--until", withUtc(spec.until)] : []),
   ];
   const operands = [spec.topics.join(","), spec.query].filter(Boolean);
   if (operands.some((operand) => operand.startsWith("-"))) words.push("--");

@@ -7,7 +7,7 @@ import { RemovalNote } from "../../policies/removal_note";
 import { hrefWith } from "../../route";
 import { escaped } from "../../text/escapes";
 import { bytes, count, counted, listed } from "../../text/numbers";
-import { dateTime, period as periodText, zone } from "../../text/times";
+import { dateTime, period as periodText, zonedDateTime, zones } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Notice, PageNotice, PageNotices } from "../../ui/notices";
 import { routineWarning } from "../model/hidden_topics";
@@ -40,14 +40,16 @@ function statement({ spec, view, isLive, search: { hits, counts, period } }: Pro
   const { progress, lines, hasMore, activity } = hits;
   const topics = SCOPE_NAMES.get(spec.topics.join()) ?? listed(spec.topics, 3);
   if (isLive && activity === "live") {
-    return `Following ${topics}. New lines appear at the top, with times in ${zone()}.`;
+    return `Following ${topics}. New lines appear at the top, with times in ${zones(lines.map((line) => line.timestampMs))}.`;
   }
   if (!progress) return activity === "searching" ? `Searching ${topics}…` : "";
   const missing = new Set(hits.gaps.map((gap) => `${gap.topic}:${gap.partition}`)).size;
   const complete = missing ? `${count(Math.max(0, progress.partitionsTotal - missing))} of ` : "";
   const where = `${complete}${counted(progress.partitionsTotal, "partition")} of ${topics}`;
-  const when = period.fromMs === undefined ? "the oldest record" : "";
-  const range = `from ${when ? `${when} to ${dateTime(period.toMs)}` : periodText(period.fromMs ?? 0, period.toMs)} ${zone()}`;
+  const range =
+    period.fromMs === undefined
+      ? `from the oldest record to ${zonedDateTime(period.toMs)}`
+      : `from ${periodText(period.fromMs, period.toMs)}`;
   const scanned = bytes(Math.max(hits.bytesSearched, Number(counts.progress?.bytesSearched ?? 0)));
   const reached =
     progress.reachedMs === undefined ? "" : ` It had reached ${dateTime(progress.reachedMs)}.`;

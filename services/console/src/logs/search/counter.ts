@@ -8,6 +8,7 @@ import { classOf } from "../model/levels";
 import type { Line } from "../model/line";
 import { brokerNowMs, type Period, type Spec } from "../model/spec";
 import type { Feed, FeedState } from "./feed";
+import { inBuckets } from "./local_counts";
 import { responses, type Search } from "./responses";
 
 export interface CounterState {
@@ -101,11 +102,7 @@ export class Counter {
         until: endMs === undefined ? this.#spec.until : new Date(endMs).toISOString(),
         provisional: true,
         skipDiagnosis: true,
-        count: {
-          fields: ["level"],
-          intervalMs: BigInt(buckets.intervalMs),
-          originMs: BigInt(buckets.originMs),
-        },
+        count: { fields: ["level"] },
       };
       let counts: SearchCount[] = [];
       const restart = (failure: Failure) => {
@@ -113,7 +110,7 @@ export class Counter {
         this.#update({ failure });
       };
       for await (const { progress, ...response } of responses(
-        this.#call,
+        inBuckets(this.#call, buckets.axis),
         request,
         signal,
         restart,

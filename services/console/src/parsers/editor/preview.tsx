@@ -7,7 +7,7 @@ import { classOf } from "../../logs/model/levels";
 import type { Spec } from "../../logs/model/spec";
 import { escaped, oneLine } from "../../text/escapes";
 import { count, counted, percent } from "../../text/numbers";
-import { dateTime, zone } from "../../text/times";
+import { zonedDateTime } from "../../text/times";
 import { Badge, Meter } from "../../ui/layout";
 import { Loaded, UnreadPartitions, Warnings } from "../../ui/states";
 import { useIsSettled } from "../../ui/typing";
@@ -78,11 +78,7 @@ function Sample({ sample: { text, matched, fields, level, timeMs } }: { sample: 
       <div>
         {!matched && <Badge tone="warning">{fields.length ? "Incomplete" : "No match"}</Badge>}
         {matched && level && <span className={`badge ${classOf(level)}`}>{level}</span>}
-        {matched && timeMs !== undefined && (
-          <Badge tone="neutral">
-            {dateTime(timeMs)} {zone()}
-          </Badge>
-        )}
+        {matched && timeMs !== undefined && <Badge tone="neutral">{zonedDateTime(timeMs)}</Badge>}
         {fields.map(({ name, value }) => (
           <code key={name}>
             <b>{escaped(name)}=</b>

@@ -7,11 +7,12 @@ import { useState } from "react";
 import { broker, metadata } from "../../api/clients";
 import { checkResults } from "../../api/failure";
 import { count, counted, sum } from "../../text/numbers";
-import { DAY_MS, inputTime, zone } from "../../text/times";
+import { DAY_MS, inputTime } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
-import { Choice, Input } from "../../ui/fields";
+import { Choice } from "../../ui/fields";
 import { Notice } from "../../ui/notices";
 import { Loaded } from "../../ui/states";
+import { TimeInput } from "../../ui/time_input";
 import { ReadersWarning } from "../readers";
 import type { TopicDialogProps } from "./props";
 
@@ -85,14 +86,7 @@ export function TrimDialog({ topic, usage, onClose }: TopicDialogProps) {
         onChange={setScope}
       />
       {scope === "old" && (
-        <Input
-          label={`Delete the records before (${zone()})`}
-          type="datetime-local"
-          step={1}
-          required
-          value={time}
-          onChange={(event) => setTime(event.target.value)}
-        />
+        <TimeInput label="Delete the records before" defaultValue={time} onChange={setTime} />
       )}
       {isComplete && (
         <Loaded query={preview}>

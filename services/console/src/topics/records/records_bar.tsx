@@ -2,10 +2,11 @@
 
 import { Pause, Play, Search } from "lucide-react";
 import { hrefWith, navigate, type Params, setParams } from "../../route";
-import { inputTime, iso, zone } from "../../text/times";
+import { inputTime, iso } from "../../text/times";
 import { Button } from "../../ui/button";
 import { useDraft } from "../../ui/completing_input";
 import { Input, Select, textOf } from "../../ui/fields";
+import { TimeInput } from "../../ui/time_input";
 import { NEWEST } from "./navigation";
 import type { Selection, Start } from "./selection";
 
@@ -36,16 +37,7 @@ function StartFields(props: { kind: string; start: Start; partitionCount: number
     return <Input label="Key" name="key" required defaultValue={"key" in start ? start.key : ""} />;
   if (kind === "time") {
     const ms = ("time" in start && Date.parse(start.time)) || Date.now();
-    return (
-      <Input
-        label={`Time (${zone()})`}
-        name="time"
-        type="datetime-local"
-        step={1}
-        required
-        defaultValue={inputTime(ms)}
-      />
-    );
+    return <TimeInput label="Time" name="time" defaultValue={inputTime(ms)} />;
   }
   if (kind !== "offset") return null;
   const { partition = 0, offset = "" } = start.kind === "offset" ? start : {};

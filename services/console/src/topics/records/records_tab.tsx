@@ -7,7 +7,7 @@ import type { FeedState } from "../../logs/search/feed";
 import { RemovalNote } from "../../policies/removal_note";
 import { hrefWith, navigate, useRoute } from "../../route";
 import { oneLine } from "../../text/escapes";
-import { dateTime, zone } from "../../text/times";
+import { dateTime, zones } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Card } from "../../ui/layout";
 import { Skeleton, UnreadPartitions } from "../../ui/states";
@@ -94,7 +94,9 @@ export function RecordsTab({ topic, partitionCount }: { topic: string; partition
     <div className="actions">
       <span className="muted">
         {state.activity === "live" && <span className="dot ok pulse" aria-hidden />}
-        {isLoading ? "Searching…" : `${order} first, with times in ${zone()}`}
+        {isLoading
+          ? "Searching…"
+          : `${order} first, with times in ${zones(rows.map((row) => row.timestampMs))}`}
       </span>
       {isLoading && !selection.isLive && (
         <Button icon={Square} onClick={records.stop}>

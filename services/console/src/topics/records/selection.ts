@@ -3,6 +3,7 @@
 import type { Line } from "../../logs/model/line";
 import { narrowed, quoted } from "../../logs/model/query";
 import { ALL_TIME } from "../../logs/model/spec";
+import { withUtc } from "../../text/times";
 
 export const PAGE_RECORDS = 50;
 
@@ -27,7 +28,7 @@ function startOf(params: URLSearchParams): Start {
     /^(\d{1,9}):(\d{1,18})$/.exec(`${params.get("partition") ?? 0}:${params.get("offset")}`) ?? [];
   if (key) return { kind: "key", key };
   if (offset) return { kind: "offset", partition: Number(partition), offset: BigInt(offset) };
-  if (time) return { kind: "time", time };
+  if (time) return { kind: "time", time: withUtc(time) };
   return { kind: params.get("order") === "oldest" ? "oldest" : "newest" };
 }
 
