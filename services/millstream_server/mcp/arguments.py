@@ -14,7 +14,7 @@ from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 WHOLE_RETENTION = "all"
 
 Query = Annotated[str, Meta(description="Filter; syntax in the search tool")]
-Since = Annotated[str, Meta(description=f"Age (30m, 7d), ISO time (UTC), or {WHOLE_RETENTION}")]
+Since = Annotated[str, Meta(description=f"Age (30m, 7d), ISO time, or {WHOLE_RETENTION}")]
 Topics = Annotated[str, Meta(description="Names or globs, comma-separated")]
 Skip = Annotated[int, Meta(ge=0, le=1_000_000)]
 Limit = Annotated[int, Meta(ge=1, le=200)]

@@ -16,7 +16,7 @@ from millstream._admin.alerts.types import (
 )
 from millstream._admin.catalog_calls import call_for, known_revisions
 from millstream._admin.operation import Operation
-from millstream._client.moments import Time, time_text
+from millstream._client.moments import Time, received_time_text, time_text
 from millstream._errors import (
     InvalidRequestError,
 )
@@ -182,6 +182,9 @@ async def save_search(
 async def list_saved_searches(operation: Operation) -> list[SavedSearch]:
     """Return the saved searches that the client may see, sorted by name."""
     response = await call_for(operation, methods.LIST_SEARCHES)
+    for search in response.searches:
+        search.since = received_time_text(search.since)
+        search.until = received_time_text(search.until)
     return [
         SavedSearch(**_search_values(search), revision=response.revisions[search.name])
         for search in response.searches

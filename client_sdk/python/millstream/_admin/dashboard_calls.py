@@ -8,6 +8,7 @@ from millstream._admin.alerts.messages import build
 from millstream._admin.catalog_calls import call_for, known_revisions
 from millstream._admin.dashboards.types import Dashboard, DashboardChange, DashboardPanel
 from millstream._admin.operation import Operation
+from millstream._client.moments import received_time_text
 from millstream._errors import InvalidRequestError
 from millstream.shared.rpc_method import method_of
 from millstream.v1 import dashboard_service_pb2 as pb
@@ -56,6 +57,8 @@ async def apply_dashboards(
 async def list_dashboards(operation: Operation, name: str = "") -> list[Dashboard]:
     """Return the dashboards that the client may see, or the one with a name."""
     response = await call_for(operation, _LIST, name=name)
+    for message in response.dashboards:
+        message.since = received_time_text(message.since)
     return [
         Dashboard(**{**_values(Dashboard, message), "panels": map(_panel, message.panels)})
         for message in response.dashboards

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from millstream._admin.offsets import list_offsets
+from millstream._admin.offsets import check_reset_position, list_offsets
 from millstream._admin.operation import Operation, for_each, raise_failures
 from millstream._admin.types import (
     GroupChange,
@@ -213,6 +213,8 @@ async def reset_group_offsets(
 ) -> dict[TopicPartition, int]:
     """Resolve each position to an offset, and then commit and return the offsets."""
     looked_up = {tp: spec for tp, spec in wanted.items() if not isinstance(spec, int)}
+    for spec in looked_up.values():
+        check_reset_position(spec)
     found = await list_offsets(operation, looked_up)
     offsets = {tp: spec for tp, spec in wanted.items() if isinstance(spec, int)}
     beyond = {tp: OffsetSpec.latest() for tp, info in found.items() if info.offset is None}

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from millstream._admin.operation import Operation, raise_failures
 from millstream._admin.types import OffsetInfo, OffsetSpec
 from millstream._client import methods
-from millstream._client.moments import Time, epoch_ms
+from millstream._client.moments import Time, epoch_ms, require_zone
 from millstream._client.offsets import TopicPartition
 from millstream._errors import InvalidRequestError, MillstreamError
 from millstream._errors.status import from_reason
@@ -37,6 +37,13 @@ def position_of(spec: OffsetSpec | Time) -> pb.Position:
     if spec.kind == "latest":
         return pb.Position(latest=True)
     return pb.Position(timestamp_ms=spec.timestamp_ms)
+
+
+def check_reset_position(spec: OffsetSpec | Time) -> None:
+    """Reject a text without a zone as the new position of a group. Raises InvalidRequestError."""
+    text = spec._text if isinstance(spec, OffsetSpec) else spec
+    if isinstance(text, str):
+        require_zone("position", text)
 
 
 async def list_offsets(

@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 
 from millstream._admin.alerts.messages import build
 from millstream._admin.catalog_calls import call_for
-from millstream._admin.offsets import position_of
+from millstream._admin.offsets import check_reset_position, position_of
 from millstream._admin.operation import Operation, raise_failures
 from millstream._admin.queue_types import (
     DeadLetterBacklog,
@@ -90,6 +90,8 @@ async def reset_queue(
     validate_only: bool,
 ) -> dict[TopicPartition, int]:
     """Move a queue, and return its new offsets."""
+    for position in positions.values():
+        check_reset_position(position)
     wanted = [
         build(
             pb.QueuePosition,

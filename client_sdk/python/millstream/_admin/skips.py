@@ -4,7 +4,7 @@ from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Literal
 
-from millstream._admin.offsets import position_of
+from millstream._admin.offsets import check_reset_position, position_of
 from millstream._admin.operation import Operation
 from millstream._admin.skip_types import (
     FencedMember,
@@ -37,6 +37,7 @@ async def reset_partition(
     validate_only: bool,
 ) -> PartitionReset:
     """Make or preview a reset."""
+    check_reset_position(position)
     topic, number = partition
     if isinstance(position, OffsetSpec | datetime | timedelta | str):
         to = position_of(position)

@@ -1,7 +1,7 @@
 """The immutable argument and result types of the admin clients."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from millstream._client.cluster import NodeInfo
@@ -34,13 +34,13 @@ class NewTopic:
         num_partitions: int = 0,
         config: Mapping[str, str] | None = None,
     ) -> None:
-        for field, value in (
+        for attribute, value in (
             ("name", topic_name(name)),
             ("partitions", partitions or num_partitions),
             ("replication_factor", replication_factor),
             ("configs", {**(config or {}), **(configs or {})}),
         ):
-            object.__setattr__(self, field, value)
+            object.__setattr__(self, attribute, value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +239,8 @@ class OffsetSpec:
 
     kind: str
     timestamp_ms: int = 0
+    # The time as it was written, if it was text. A reset rejects it if it lacks a zone.
+    _text: str = field(default="", compare=False, repr=False)
 
     @classmethod
     def earliest(cls) -> "OffsetSpec":
@@ -253,7 +255,8 @@ class OffsetSpec:
     @classmethod
     def at(cls, timestamp_ms: Time) -> "OffsetSpec":
         """Select the first record at or after a time, in any form that ``search`` accepts."""
-        return cls("timestamp", epoch_ms("timestamp_ms", timestamp_ms))
+        text = timestamp_ms if isinstance(timestamp_ms, str) else ""
+        return cls("timestamp", epoch_ms("timestamp_ms", timestamp_ms), text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,8 @@
-"""Converts the points in time that applications pass as arguments."""
+"""Converts the points in time that applications pass as arguments.
+
+The parser of texts is imported on first use. It loads the module for time zones, which most
+programs do not need.
+"""
 
 from datetime import UTC, datetime, timedelta
 from operator import index
@@ -19,14 +23,13 @@ _INT64 = range(-(2**63), 2**63)
 def epoch_ms(name: str, time: Time, now_ms: int | None = None) -> int:
     """Convert the argument with this name to milliseconds since the Unix epoch.
 
-    Without a zone, a datetime is in local time, as everywhere in Python, and text is in UTC, as in
-    the brokers. An age counts back from ``now_ms`` or this machine's clock. Raises
-    InvalidRequestError.
+    Without a zone, a datetime or a text is in local time. An age counts back from ``now_ms`` or
+    this machine's clock. Raises InvalidRequestError.
     """
     if isinstance(time, datetime):
         time_ms = _datetime_ms(name, time)
     elif isinstance(time, (timedelta, str)):  # A union would be built for each record.
-        now_ms = time_ns() // 1_000_000 if now_ms is None else now_ms
+        now_ms = _now_ms() if now_ms is None else now_ms
         if isinstance(time, str):
             time_ms = _text_ms(name, time, now_ms)
         elif time < timedelta(0):
@@ -46,19 +49,52 @@ def time_text(name: str, time: Time | None) -> str:
     if time is None:
         return ""
     if isinstance(time, str):
+        from millstream.shared.units.times import is_local_time
+
         try:
             time.encode()
         except UnicodeEncodeError:
             raise InvalidRequestError(f"{name} is not valid Unicode: {time!r}") from None
-        return time
-    time_ms = epoch_ms(name, time, now_ms=0)
+        if not is_local_time(time):
+            return time
     if isinstance(time, timedelta):
-        return f"{-time_ms}ms"
+        return f"{-epoch_ms(name, time, now_ms=0)}ms"
+    time_ms = epoch_ms(name, time)
     try:
         # As digits, the broker would take a small number for seconds.
         return (_EPOCH + time_ms * _MILLISECOND).isoformat(timespec="milliseconds")
     except OverflowError:
         raise InvalidRequestError(f"{name} must be in the years 1 to 9999, not {time!r}") from None
+
+
+def stored_time_text(name: str, time: Time | None) -> str:
+    """Like ``time_text``, but a text such as ``"today"`` remains relative, and gets the local zone.
+    Raises InvalidRequestError."""
+    from millstream.shared.units.times import with_local_zone
+
+    text = time_text(name, time)
+    return with_local_zone(time, _now_ms()) if isinstance(time, str) else text
+
+
+def received_time_text(text: str) -> str:
+    """Name the zone of a stored time that has none, because the brokers read it as UTC."""
+    from millstream.shared.units.times import is_ambiguous
+
+    return f"{text} UTC" if is_ambiguous(text, _now_ms()) else text
+
+
+def require_zone(name: str, text: str) -> None:
+    """Check the time to which a group is moved. Raises InvalidRequestError."""
+    from millstream.shared.units import times
+
+    try:
+        times.require_zone(text, _now_ms())
+    except ValueError as error:
+        raise InvalidRequestError(f"{name}: {error}") from None
+
+
+def _now_ms() -> int:
+    return time_ns() // 1_000_000
 
 
 def _whole_ms(name: str, time: int) -> int:
@@ -83,7 +119,6 @@ def _datetime_ms(name: str, time: datetime) -> int:
 
 
 def _text_ms(name: str, text: str, now_ms: int) -> int:
-    # It loads the module for time zones, which most programs do not need.
     from millstream.shared.units.times import parse_age_or_timestamp_ms
 
     try:

@@ -1,6 +1,7 @@
 """`ListOffsets` and `DeleteRecords`: served here or forwarded to the leader of each partition."""
 
 import asyncio
+from datetime import UTC
 from functools import partial
 from typing import Any
 
@@ -222,7 +223,7 @@ def settle_position(position: pb.Position, now_ms: int) -> None:
         )
     if kind == "time":
         try:
-            position.timestamp_ms = parse_timestamp_ms(position.time, now_ms)
+            position.timestamp_ms = parse_timestamp_ms(position.time, now_ms, zone=UTC)
         except ValueError as error:
             raise ServiceError(Reason.INVALID_REQUEST, f"time: {error}") from None
 

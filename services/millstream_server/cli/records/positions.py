@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from millstream.shared.units.times import parse_timestamp_ms
+from millstream.shared.units.times import parse_timestamp_ms, require_zone
 
 # A topic name and a partition number.
 PartitionId = tuple[str, int]
@@ -48,14 +48,17 @@ class StartPosition:
         raise ValueError("the position 'stored' requires a consumer group")
 
 
-def parse_start(text: str, now_ms: int) -> StartPosition:
+def parse_start(text: str, now_ms: int, *, needs_zone: bool = False) -> StartPosition:
     """Parse ``start``, ``end``, ``stored``, ``42``, ``+10``, ``-10`` or ``@time``. Raises
     ValueError."""
     stripped = text.strip()
     if stripped.lower() in _NAMES:
         return StartPosition(_NAMES[stripped.lower()])
     if stripped.startswith(("@", "s@")):  # kcat writes "s@"
-        return StartPosition("time", parse_timestamp_ms(stripped.partition("@")[2], now_ms))
+        time_text = stripped.partition("@")[2]
+        if needs_zone:
+            require_zone(time_text, now_ms)
+        return StartPosition("time", parse_timestamp_ms(time_text, now_ms))
     sign, digits = stripped[:1], stripped.lstrip("+-")
     if digits.isdigit() and len(stripped) - len(digits) <= 1:
         if sign == "+":

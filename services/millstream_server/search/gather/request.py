@@ -1,5 +1,7 @@
 """Checks a `SearchRequest`, and resolves its time range. No I/O."""
 
+from datetime import UTC
+
 from millstream.shared.units import reject_months
 from millstream.shared.units.times import parse_age_or_timestamp_ms
 from millstream.v1 import search_service_pb2 as pb
@@ -92,7 +94,8 @@ def time_ms_in(field: str, text: str, now_ms: int) -> int | None:
         raise _invalid(f"{field}: a time has at most {_TIME_LENGTH_MAX} characters")
     try:
         reject_months(text)
-        return max(-_TIME_MS_MAX, min(_TIME_MS_MAX, parse_age_or_timestamp_ms(text, now_ms)))
+        time_ms = parse_age_or_timestamp_ms(text, now_ms, zone=UTC)
+        return max(-_TIME_MS_MAX, min(_TIME_MS_MAX, time_ms))
     except ValueError as error:
         raise _invalid(f"{field}: {error}") from None
 

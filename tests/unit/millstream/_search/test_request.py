@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from millstream import InvalidConfigError, InvalidRequestError, search, search_counts
+from millstream._client import moments
 from millstream._client.moments import epoch_ms
 from millstream._search.request import counts_request
 from millstream_server.search.gather.request import starting_position
@@ -29,7 +30,8 @@ NOW_MS = 1_700_000_000_000
         (None, None),
     ],
 )
-def test_the_broker_reads_each_form_of_time_as_it_was_meant(since, since_ms):
+def test_the_broker_reads_each_form_of_time_as_it_was_meant(since, since_ms, monkeypatch):
+    monkeypatch.setattr(moments, "time_ns", lambda: NOW_MS * 10**6)
     request = counts_request("t", "", by=(), every=None, origin=None, since=since, until=None)
     assert starting_position(request, NOW_MS).since_ms == since_ms
     assert since is None or epoch_ms("since", since, NOW_MS) == since_ms

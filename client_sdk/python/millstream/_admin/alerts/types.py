@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, InitVar, dataclass, field
 from decimal import Decimal
 
-from millstream._client.moments import Time, time_text
+from millstream._client.moments import Time, stored_time_text
 from millstream.shared.search.extractions import Extractions, extracting_query
 
 
@@ -249,7 +249,7 @@ class SavedSearch:
 
 def make_time_text(item: object, name: str) -> None:
     """The cluster stores a time as text, in which an age remains relative."""
-    object.__setattr__(item, name, time_text(name, getattr(item, name)))
+    object.__setattr__(item, name, stored_time_text(name, getattr(item, name)))
 
 
 def make_tuple(item: object, name: str) -> None:

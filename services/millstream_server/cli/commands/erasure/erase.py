@@ -71,7 +71,8 @@ def erase(
     The command shows the count and some samples, and asks for confirmation. The records, and the
     topics' dead letters that match, then leave all replicas, the archive and the continuous backup.
     The other records keep their offsets. The exit code is 0 only if no known place may still have a
-    match. The query is neither logged nor stored. `erase status` shows the progress of erasures:
+    match. The query is neither logged nor stored. A time needs a zone, unless the local zone is
+    UTC. `erase status` shows the progress of erasures:
 
         millstream erase @logs '"hunter2"'
         millstream erase status
@@ -89,7 +90,7 @@ def erase(
         wait_s = parse_duration_ms(wait) / 1000
     except ValueError as error:
         raise UsageError(f"--wait: {error}") from None
-    since_ms, until_ms = arguments.time_range_of(since, until, now_ms())
+    since_ms, until_ms = arguments.time_range_of(since, until, now_ms(), needs_zone=True)
     request = pb.PlanErasureRequest(
         topics=arguments.topics_of(topics),
         query=arguments.query_of(query) if query else _read_query(),

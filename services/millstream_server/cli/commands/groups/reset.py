@@ -8,7 +8,7 @@ import typer
 
 from millstream.shared.text_files import decode_text
 from millstream.shared.units import parse_duration_ms
-from millstream.shared.units.times import parse_timestamp_ms
+from millstream.shared.units.times import parse_timestamp_ms, require_zone
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands.groups.offset_file import parse_offsets
 from millstream_server.cli.commands.groups.one_partition import (
@@ -69,8 +69,9 @@ TO_DATETIME = Annotated[
     typer.Option(
         "--to-datetime",
         metavar="TIME",
-        help="Reset to the first record at or after this time, such as `'yesterday 14:00'`. "
-        "The time is in UTC unless a time zone follows.",
+        help="Reset to the first record at or after this time, such as "
+        "`'yesterday 14:00 local'` or `2026-01-31T12:00Z`. It needs a zone, unless the local zone "
+        "is UTC.",
     ),
 ]
 BY_DURATION = Annotated[
@@ -218,6 +219,7 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
     name = asked[0]
     try:
         if name == "to_datetime":
+            require_zone(given[name], now)
             return ResetTarget("time", parse_timestamp_ms(given[name], now))
         if name == "by_duration":
             return ResetTarget("time", now - parse_duration_ms(given[name]))

@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from millstream.shared.units import reject_months
-from millstream.shared.units.times import parse_age_or_timestamp_ms
+from millstream.shared.units.times import parse_age_or_timestamp_ms, require_zone
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
@@ -120,20 +120,25 @@ def exclusion_advice(option: str, given: Sequence[str]) -> str | None:
     return None
 
 
-def time_of(option: str, text: str, now_ms: int) -> int | None:
+def time_of(option: str, text: str, now_ms: int, *, needs_zone: bool = False) -> int | None:
     """Parse an age or a time, which is local unless it names a zone. Raises UsageError."""
     if _NUMBER_WITHOUT_UNIT.fullmatch(text):
         raise UsageError(f"{option} {text} needs a unit, such as {text}m for minutes")
     try:
         reject_months(text)
-        return parse_age_or_timestamp_ms(text, now_ms, local=True) if text else None
+        if needs_zone:
+            require_zone(text, now_ms)
+        return parse_age_or_timestamp_ms(text, now_ms) if text else None
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
 
 
-def time_range_of(since: str, until: str, now_ms: int) -> tuple[int | None, int | None]:
+def time_range_of(
+    since: str, until: str, now_ms: int, *, needs_zone: bool = False
+) -> tuple[int | None, int | None]:
     """Parse ``--since`` and ``--until``. Raises UsageError."""
-    since_ms, until_ms = time_of("--since", since, now_ms), time_of("--until", until, now_ms)
+    since_ms = time_of("--since", since, now_ms, needs_zone=needs_zone)
+    until_ms = time_of("--until", until, now_ms, needs_zone=needs_zone)
     if since_ms is not None and until_ms is not None and since_ms >= until_ms:
         raise UsageError(f"--since {since} must be earlier than --until {until}")
     return since_ms, until_ms

@@ -166,8 +166,8 @@ def consume(
     `--dry-run` reads from the group's committed offsets without joining the group or committing.
 
     A TIME can be `-2h` (two hours ago), `'yesterday 14:00'`, `2026-01-31T12:00`, or a Unix time in
-    seconds or milliseconds. It is in UTC unless a time zone follows, such as `+01:00`,
-    `Europe/Berlin` or `local`. For example:
+    seconds or milliseconds. It is local time unless a zone follows, such as `UTC`, `+01:00` or
+    `Europe/Berlin`. For example:
 
         millstream consume 'logs.*' --since 2h --until 1h
         millstream consume logs -o end -f '%d %k %v\n'

@@ -60,7 +60,8 @@ def trim(
             "--offset",
             metavar="POSITION",
             help="The new log start offset: an offset, `end`, `-N` to keep the last N "
-            "offsets of each partition, or `@TIME`, such as `@-7d`.",
+            "offsets of each partition, or `@TIME`, such as `@-7d` or "
+            "`@2026-01-31T12:00Z`. A time needs a zone, unless the local zone is UTC.",
         ),
     ],
     partitions: Annotated[
@@ -83,7 +84,7 @@ def trim(
     loses fewer records than it shows.
     """
     try:
-        position = parse_start(offset, now_ms())
+        position = parse_start(offset, now_ms(), needs_zone=True)
         chosen = set(parse_partitions(partitions)) if partitions else None
     except ValueError as error:
         raise UsageError(str(error)) from None
