@@ -35,6 +35,8 @@ COMPACTED_MASKS_VERSION = 18
 FORGOTTEN_BACKUPS_VERSION = 18
 #: The version from which every broker lets queues hold back the default retention (release 0.8.0).
 QUEUE_REGISTRATION_VERSION = 18
+#: The version from which ``=`` respects letter case in events (release 0.8.0).
+EXACT_CASE_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 #: Why a node stops that has met running nodes below ``OLDEST_VERSION``.

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from msgspec import msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
@@ -100,6 +101,7 @@ class MemoryCluster:
     def image_with(self, topics):
         of_events = SimpleNamespace(configs={"search.mode": "events"})
         return SimpleNamespace(
+            metadata_version=LATEST_VERSION,
             topics=topics,
             topic=lambda _: of_events if self.parsers.reads_events else None,
             catalog=catalog_with(self.parsers),

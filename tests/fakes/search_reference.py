@@ -120,19 +120,16 @@ class Query(NamedTuple):
     holds: Callable
 
     def matches(self, record):
-        return self.holds(record, "usual", "none")
-
-    def matches_own_values(self, record):
         return self.holds(record, "none", "none")
 
     def erases(self, record):
         return self.holds(record, "usual", "all")
 
     def drops(self, record):
-        return self.erases(record) and self.matches_own_values(record)
+        return self.erases(record) and self.matches(record)
 
     def masks(self, record):
-        return self.holds(record, "all", "usual") or self.matches_own_values(record)
+        return self.holds(record, "all", "usual") or self.matches(record)
 
 
 def _document(record):

@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_metadata import exact_case
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import skipped_ms
 from millstream_metadata.commands import archive, backups, nodes, partitions, topics
@@ -27,6 +28,7 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.metadata_version import (
     COMMAND_VERSIONS,
+    EXACT_CASE_VERSION,
     IDENTITY_VERSION,
     NewerMetadataError,
     check_supported,
@@ -151,6 +153,8 @@ def _raise_metadata_version(builder: ImageBuilder, command: pb.RaiseMetadataVers
             Reason.VERSION_CONFLICT, "a node has registered since the raise was decided"
         )
     check_supported(command.version)
+    if not command.is_initial and builder.metadata_version < EXACT_CASE_VERSION <= command.version:
+        builder.catalog = exact_case.migrated(builder.catalog)
     builder.metadata_version = command.version
     if command.is_initial:
         builder.initial_metadata_version = command.version

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from millstream.v1.metadata_service_pb2 import AcceptClockResponse
-from millstream_metadata import adopted_grants
+from millstream_metadata import adopted_grants, exact_case
 from millstream_metadata.backups import check_imported
 from millstream_metadata.clock.decisions import accept, next_to_accept
 from millstream_metadata.clock.timeline import unexplained_ms
@@ -138,6 +138,7 @@ def _alter_security(
 def _alter_catalog(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
     if body.change.revision != image.catalog.revision + 1:
         return Decision(pb.ExecuteResponse(stale_catalog=True))
+    exact_case.check_version(body.change, image.metadata_version)
     creations = topics.alert_topics(image, topic_id, defaults) if body.change.rules else []
     command = command_pb.MetadataCommand(change_catalog=body.change)
     return Decision(pb.ExecuteResponse(), (*creations, command))

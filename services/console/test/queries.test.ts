@@ -22,6 +22,7 @@ test.each([
   ["a OR'b'", "(a OR'b') x=1"],
   ["a='b OR c'", "a='b OR c' x=1"],
   ["(a)OR(b)", "((a)OR(b)) x=1"],
+  ["case=<any> a=b", "(case=<any> a=b) x=1"],
   ['(a OR b) "c OR d"', '(a OR b) "c OR d" x=1'],
 ])("a filter applies to the whole query %j", (query, expected) => {
   expect(narrowed(query, "x=1")).toBe(expected);

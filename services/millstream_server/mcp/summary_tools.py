@@ -32,6 +32,7 @@ from millstream_server.mcp.call import ToolCall
 from millstream_server.mcp.line_rows import reference
 from millstream_server.mcp.marking import ELLIPSIS, shortened
 from millstream_server.mcp.report import Report
+from millstream_server.runtime.text.json_numbers import json_number
 
 _LEVEL_NAMES = [spellings[0] for spellings in LEVELS]
 _ERROR_LEVELS = _LEVEL_NAMES[_LEVEL_NAMES.index("error") :]
@@ -191,7 +192,7 @@ def _count_row(group: SearchCount, fields: Sequence[str], time_zone: str) -> dic
         row["by"] = dict(zip(fields, group.nullable_values, strict=True))
     row["count"] = group.count
     for name, value in group.stats.items():
-        row[name] = round(value, _DECIMALS) if value and abs(value) >= 1 else value
+        row[name] = json_number(round(value, _DECIMALS) if value and abs(value) >= 1 else value)
         exact = group.decimals.get(name)
         if exact is not None and abs(exact) >= _LONG_DECIMAL_MIN:
             row[name] = f"{exact:f}"

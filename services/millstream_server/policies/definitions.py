@@ -6,7 +6,9 @@ from copy import deepcopy
 from msgspec.structs import replace
 
 from millstream.v1 import policy_service_pb2 as pb
+from millstream_metadata.exact_case import policy_in_any_case
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
+from millstream_metadata.metadata_version import EXACT_CASE_VERSION
 from millstream_metadata.topics import search_mode
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.catalog.limits import ITEM_BYTES_MAX, POLICY_TOPICS_MAX
@@ -157,6 +159,8 @@ def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> Top
     """Return the rules that the leaders of a topic apply."""
     parsers = rules_for(image, topic.name, log_topics)
     records = [each for each in policies_of(image, topic, log_topics) if not is_paused(each, image)]
+    if image.metadata_version < EXACT_CASE_VERSION:
+        records = list(map(policy_in_any_case, records))
     return topic_rules(
         topic.name,
         records,

@@ -552,7 +552,7 @@ class TestPolicyResponse(_message.Message):
     """The number of those lines that the policy would change or remove. For a sample of stored lines, this is an estimate."""
     query: _builtins.str
     """A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
-    suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
+    suits an erasure.
     """
     binary_records: _builtins.int
     """The number of affected lines in which a mask matches a binary part or a compacted topic's key, so that it would reject or pass them.

@@ -73,6 +73,7 @@ class FindMatchesResponse(_message.Message):
     FIRST_UNREADABLE_FIELD_NUMBER: _builtins.int
     USED_SCHEMAS_FIELD_NUMBER: _builtins.int
     DOUBTFUL_OFFSETS_FIELD_NUMBER: _builtins.int
+    OTHER_CASE_COUNT_FIELD_NUMBER: _builtins.int
     further_record_count: _builtins.int
     """As in `ErasurePlan`."""
     has_lost_records: _builtins.bool
@@ -81,6 +82,8 @@ class FindMatchesResponse(_message.Message):
     """The number of records that name a schema, but cannot be decoded. Only their bytes were searched."""
     first_unreadable: _builtins.str
     """The place of the first of them, and the reason."""
+    other_case_count: _builtins.int
+    """The number of events that would match if conditions ignored their letter case."""
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
         """All of them. Its `unscanned` has the deleted offsets that the broker with the plan looks for in the backups."""
@@ -118,10 +121,11 @@ class FindMatchesResponse(_message.Message):
         first_unreadable: _builtins.str = ...,
         used_schemas: _abc.Iterable[_partition_search_service_pb2.UsedSchema] | None = ...,
         doubtful_offsets: _abc.Iterable[_builtins.int] | None = ...,
+        other_case_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "doubtful_offsets", b"doubtful_offsets", "first_unreadable", b"first_unreadable", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "records", b"records", "samples", b"samples", "unreadable_count", b"unreadable_count", "unscanned_lists", b"unscanned_lists", "used_schemas", b"used_schemas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "doubtful_offsets", b"doubtful_offsets", "first_unreadable", b"first_unreadable", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "other_case_count", b"other_case_count", "records", b"records", "samples", b"samples", "unreadable_count", b"unreadable_count", "unscanned_lists", b"unscanned_lists", "used_schemas", b"used_schemas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
     _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015

@@ -1827,6 +1827,7 @@ class ErasureMatches(_message.Message):
 
     MATCHED_FIELD_NUMBER: _builtins.int
     FURTHER_FIELD_NUMBER: _builtins.int
+    OTHER_CASE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
         """The records that the erasure removes."""
@@ -1835,15 +1836,20 @@ class ErasureMatches(_message.Message):
     def further(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
         """The records that only an erasure with `anywhere` would match."""
 
+    @_builtins.property
+    def other_case(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The events that would match if conditions ignored their letter case."""
+
     def __init__(
         self,
         *,
         matched: _abc.Iterable[Global___MatchedRun] | None = ...,
         further: _abc.Iterable[Global___MatchedRun] | None = ...,
+        other_case: _abc.Iterable[Global___MatchedRun] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["further", b"further", "matched", b"matched"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["further", b"further", "matched", b"matched", "other_case", b"other_case"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

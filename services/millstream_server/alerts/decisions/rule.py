@@ -5,6 +5,7 @@ from math import gcd
 
 from msgspec import Struct
 
+from millstream_metadata.exact_case import ANY_CASE
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.kinds import KINDS, LINE_KINDS, Kind, RuleSelection
@@ -75,7 +76,8 @@ class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def subject(self) -> tuple[object, ...]:
         """The fields that give the rule's alerts their meaning. Alerts survive other changes."""
         findings = self.findings, self.ignored_findings
-        return self.selection, self.query, self.statistic, self.group_by, findings
+        query = self.query.removeprefix(f"{ANY_CASE} ")  # An upgrade may add this prefix.
+        return self.selection, query, self.statistic, self.group_by, findings
 
     def step_ms(self, interval_ms: int) -> int:
         """Return the time between the ends of two windows. A short window gets a step that divides

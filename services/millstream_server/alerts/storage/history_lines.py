@@ -3,6 +3,8 @@
 Of the text of log lines, it has only the values of groups, and the type and frames of exceptions.
 """
 
+import math
+
 import msgspec
 
 from millstream.shared.units.formats import format_timestamp
@@ -16,6 +18,7 @@ from millstream_server.alerts.decisions.state import TransitionEvent
 from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.alerts.kinds import KINDS
 
+_INFINITIES: dict[float | None, str] = {math.inf: "Infinity", -math.inf: "-Infinity"}
 _VERSION = 1
 _KINDS = {
     "firing": pb.ALERT_EVENT_KIND_FIRING,
@@ -58,7 +61,7 @@ class _HistoryLine(msgspec.Struct, kw_only=True):
     group_ids: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     #: Only for a new pattern with a stack trace, whose id is in ``group``.
     exception: str | msgspec.UnsetType = msgspec.UNSET
-    #: Only if ``value`` may lack some digits.
+    #: Only if ``value`` may lack some digits, or is infinite, which JSON writes as null.
     exact_value: str | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -89,7 +92,7 @@ def history_line(event: TransitionEvent) -> bytes:
         lines_since_ms=period.since_ms,
         lines_until_ms=period.until_ms,
         exception=alert.exception or msgspec.UNSET,
-        exact_value=alert.exact_value or msgspec.UNSET,
+        exact_value=alert.exact_value or _INFINITIES.get(alert.value, msgspec.UNSET),
     )
     if not rule.reads_lines:
         line.kind = rule.kind
@@ -107,7 +110,7 @@ def event_in(data: bytes) -> pb.AlertEvent:
         kind=_KINDS.get(line.event, pb.ALERT_EVENT_KIND_UNSPECIFIED),
         time_ms=line.time_ms,
         group={"pattern": line.exception} if line.exception else line.group,
-        value=line.value,
+        value=float(line.exact_value) if line.exact_value else line.value,
         exact_value=line.exact_value or "",
         message=line.message,
         muted=line.muted,

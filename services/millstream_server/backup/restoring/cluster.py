@@ -9,11 +9,13 @@ source, from which its replicas seed their logs.
 from collections.abc import Iterator
 from copy import deepcopy
 
+from millstream_metadata import exact_case
 from millstream_metadata.clock.decisions import inherited_jumps
 from millstream_metadata.clock.state import jump_records
 from millstream_metadata.clock.timeline import Timeline
 from millstream_metadata.default_retention import LOG_RETENTION_MS, OFFSETS_RETENTION_MINUTES
 from millstream_metadata.image import ERASURES_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
+from millstream_metadata.metadata_version import EXACT_CASE_VERSION
 from millstream_metadata.security_records import snapshot_of
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
@@ -78,7 +80,10 @@ class ClusterImport:
             backup = None if starts_empty else self._backups.get(topic.topic_id)
             creation = creation_of(self._restore, topic, backup, self._changes(topic))
             yield request(create_restored_topic=creation)
-        for number, catalog in enumerate(pieces_of(self.original.catalog.snapshot_for_import()), 1):
+        items = self.original.catalog
+        if self.original.metadata_version < EXACT_CASE_VERSION <= image.metadata_version:
+            items = exact_case.migrated(items)
+        for number, catalog in enumerate(pieces_of(items.snapshot_for_import()), 1):
             catalog.revision = image.catalog.revision + number
             yield request(alter_catalog=controller_pb.AlterCatalog(change=catalog))
         origin.is_imported = True

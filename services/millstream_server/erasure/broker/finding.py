@@ -92,6 +92,8 @@ class FoundMatches(NamedTuple):
     covered: range = range(0)
     #: The records that only an erasure with ``anywhere`` would match.
     further: Sequence[ErasedRun] = ()
+    #: The events that would match if conditions ignored their letter case.
+    other_case: Sequence[ErasedRun] = ()
     pieces: Sequence[pb.LinePiece] = ()
     #: The records that could be searched only as bytes.
     unreadable: pb.UnreadableRecords | None = None
@@ -135,6 +137,7 @@ class _PartitionScans:
                 _runs_of(response.erasure_matches.matched),
                 samples,
                 further=_runs_of(response.erasure_matches.further),
+                other_case=_runs_of(response.erasure_matches.other_case),
                 pieces=response.split_pieces.pieces,
                 unreadable=response.unreadable,
                 used_schemas=response.used_schemas,

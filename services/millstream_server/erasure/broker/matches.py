@@ -73,6 +73,7 @@ class _Matches:
         )
         self.response = pb.FindMatchesResponse()
         self._further: list[ErasedRun] = []
+        self._other_case: list[ErasedRun] = []
         self._unreadable = UnreadableTally()
         self._schemas: set[SchemaUse] = set()
 
@@ -91,6 +92,8 @@ class _Matches:
             check_run_count(len(matched))
             if len(self._further) < RUNS_MAX:  # No erasure could hold more.
                 self._further.extend(found.further)
+            if len(self._other_case) < RUNS_MAX:
+                self._other_case.extend(found.other_case)
             samples = self.response.samples
             samples.extend(map(shortened, found.samples[: SAMPLES_MAX - len(samples)]))
         return covered
@@ -103,6 +106,7 @@ class _Matches:
         lines = await SplitLineFinder(scan, self._workers, self.topic, self.wanted).find()
         matched += lines.ranges
         self._further += lines.further
+        self._other_case += lines.other_case
         response.doubtful_offsets.extend(lines.doubtful_offsets)
         response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
 
@@ -113,6 +117,7 @@ class _Matches:
         response = self.response
         response.records.CopyFrom(encode_records(partitions))
         response.further_record_count = ErasedOffsets(self._further).count
+        response.other_case_count = ErasedOffsets(self._other_case).count
         response.used_schemas.extend(used_schemas(self._schemas))
         response.unreadable_count = self._unreadable.count
         response.first_unreadable = self._unreadable.first

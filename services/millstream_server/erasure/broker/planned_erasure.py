@@ -30,6 +30,7 @@ from millstream_server.erasure.planning.plans import (
     further_record_warnings,
     long_line_warnings,
     named_deleted_topics,
+    other_case_warnings,
     unreadable_warnings,
     unrecorded_backup_warnings,
 )
@@ -73,6 +74,7 @@ class PlannedErasure:
         # The query for each dead-letter topic that the user has not selected.
         self._queries: dict[str, str] = {}
         self._run_count = 0
+        self._other_case_count = 0
         self._unreadable: dict[tuple[str, int], tuple[int, str]] = {}
         self._doubtful_lines: set[tuple[str, int, int]] = set()
         self._used_schemas: defaultdict[str, set[SchemaUse]] = defaultdict(set)
@@ -99,6 +101,7 @@ class PlannedErasure:
         summary.warnings.extend(self._deleted.warnings)
         add_places(summary, self._deleted.places)
         add_places(summary, further_record_warnings(summary.further_record_count))
+        summary.warnings.extend(other_case_warnings(self._other_case_count))
         if checks_fields(self.wanted.query):
             add_places(summary, unreadable_warnings(self._unreadable))
         else:
@@ -213,6 +216,7 @@ class PlannedErasure:
         check_run_count(self._run_count)
         self.records.MergeFrom(found.records)
         add_matches(self.summary, topic, found)
+        self._other_case_count += found.other_case_count
         self._used_schemas[topic] |= schemas_in(found.used_schemas)
         if found.unreadable_count:
             count, first = self._unreadable.get((topic, partition), (0, found.first_unreadable))

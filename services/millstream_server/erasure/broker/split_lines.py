@@ -30,6 +30,7 @@ class SplitLineMatches(NamedTuple):
 
     ranges: list[ErasedRun]
     further: list[ErasedRun]
+    other_case: list[ErasedRun]
     samples: list[SearchHit]
     #: As in ``FindMatchesResponse``.
     doubtful_offsets: list[int]
@@ -57,7 +58,7 @@ class SplitLineFinder:
         offsets."""
         pieces = await self._list(self._wanted)
         if not pieces:
-            return SplitLineMatches([], [], [], [])
+            return SplitLineMatches([], [], [], [], [])
         if self._wanted != self._timeless:
             split_ids = {piece.split_id for piece in pieces}
             nearby = await self._list(self._timeless._replace(offsets=nearby_offsets(pieces)))
@@ -71,7 +72,10 @@ class SplitLineFinder:
         further = set(runs_of(lines.matching(Reach.ANYWHERE))).difference(ranges)
         firsts = await self._read({line[0] for line in matching[:SAMPLES_MAX]})
         samples = [shortened(SearchHit(topic=self._topic, record=each)) for each in firsts.values()]
-        return SplitLineMatches(ranges, sorted(further), samples, lines.doubtful_offsets())
+        other_case = runs_of(lines.in_other_case())
+        return SplitLineMatches(
+            ranges, sorted(further), other_case, samples, lines.doubtful_offsets()
+        )
 
     async def _list(self, wanted: WantedRecords) -> list[PieceLocation]:
         return [_place_of(piece) async for found in self._scan(wanted) for piece in found.pieces]

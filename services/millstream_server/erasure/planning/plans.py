@@ -151,6 +151,16 @@ def further_record_warnings(count: int) -> list[str]:
     ]
 
 
+def other_case_warnings(count: int) -> list[str]:
+    """Return a warning if some events have the query's values in another letter case."""
+    if not count:
+        return []
+    return [
+        f"{counted(count, 'event differs', 'events differ')} from the query only in letter case, "
+        "and will not be erased; to include every case, begin the query with case=<any>"
+    ]
+
+
 def unrecorded_backup_warnings(url: str) -> list[str]:
     """Return a warning if a rollback or a clone has left a backup at a URL in the archive."""
     if not url:

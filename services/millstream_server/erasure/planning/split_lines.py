@@ -85,6 +85,15 @@ class SplitLines:
             if self._query.holds_for(reaches, reach)
         ]
 
+    def in_other_case(self) -> list[list[PieceLocation]]:
+        """Return the pieces of each line that only its letter case keeps from matching."""
+        query = self._query
+        return [
+            self._lines[split_id]
+            for split_id, reaches in self._reaches.items()
+            if query.holds_in_any_case(reaches) and not query.holds_for(reaches, Reach.ANYWHERE)
+        ]
+
     def doubtful_offsets(self) -> list[int]:
         """Return the first offset of each line that ``matching`` may have misjudged."""
         return sorted(

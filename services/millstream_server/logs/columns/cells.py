@@ -65,6 +65,9 @@ class CellTable(Protocol):
     def undecided(self) -> MatchVerdict:
         """Return the verdict that any entry may match."""
 
+    def events(self) -> MatchVerdict:
+        """Return the entries that have only events, and those that may have any."""
+
 
 def fits_cell(text: str) -> bool:
     """True if a cell may have this text. One with a final line break has a second reading."""

@@ -75,7 +75,19 @@ class Cells(NamedTuple):
                 bool,
             )
         certain = self._rows_with(is_accepted)
-        return MatchVerdict(certain, certain | self.irregular())
+        possible = certain | self.irregular()
+        if isinstance(accepts, CellTest) and not accepts.with_mentions and is_accepted.any():
+            certain &= ~self._rows_with(self._unproven(is_accepted, accepts))
+        return MatchVerdict(certain, possible)
+
+    def _unproven(self, is_accepted: Booleans, test: CellTest) -> Booleans:
+        """Return the accepted distinct cells whose own value the test does not accept."""
+        is_unproven = is_accepted & _identical(list(map(type, self.distinct)), CellReadings)
+        if is_unproven.any():
+            values = list(map(attrgetter("value"), compress(self.distinct, is_unproven.tolist())))
+            is_own = accepted_texts(test.text_test, [value or "" for value in values])
+            is_unproven[np.flatnonzero(is_unproven)] = ~is_own | _identical(values, None)
+        return is_unproven
 
     def _rows_with(self, is_chosen: Booleans) -> Booleans:
         if np.count_nonzero(is_chosen) > _COMPARISONS_MAX:
@@ -118,6 +130,14 @@ class FieldTable(NamedTuple):
     columns: Mapping[str, Cells]
     #: For these fields, a row has either a number here, or NaN and its cell in ``columns``.
     numbers: Mapping[str, Floats] = {}
+    #: The rows that are events, if that is known.
+    is_event: Booleans | None = None
+
+    def with_events(self, is_event: Booleans | None) -> "FieldTable":
+        """Return a table that knows its events. Here, None stands for no row."""
+        return self._replace(
+            is_event=np.zeros(self.row_count, bool) if is_event is None else is_event
+        )
 
     def cells(self, field: str) -> Cells:
         """Return the cells of any field. Without a column, they are all irregular."""
@@ -130,6 +150,12 @@ class FieldTable(NamedTuple):
     def undecided(self) -> MatchVerdict:
         """Return the verdict that any row may match."""
         return MatchVerdict(np.zeros(self.row_count, bool), np.ones(self.row_count, bool))
+
+    def events(self) -> MatchVerdict:
+        """Return the rows that are events, and those that may be."""
+        if self.is_event is None:
+            return self.undecided()
+        return MatchVerdict(self.is_event, self.is_event)
 
 
 def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, Integers]:

@@ -43,6 +43,9 @@ class CellTest(msgspec.Struct, frozen=True):
     text_test: TextTest
     #: Test only the value under which the line is counted, which is empty for a missing field.
     is_for_value: bool = False
+    #: A cell does not say which of its texts are mentions. If these do not count, only an accepted
+    #: own value makes a match certain, and any other accepted text makes it possible.
+    with_mentions: bool = True
 
     def __call__(self, cell: CellReadings) -> bool:
         texts = (cell.value or "",) if self.is_for_value else cell.texts

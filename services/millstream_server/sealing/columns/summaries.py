@@ -141,6 +141,10 @@ class ValueSummaries:
         """Return the verdict that any row group may match."""
         return FieldTable(len(self._sections), {}).undecided()
 
+    def events(self) -> MatchVerdict:
+        """Return the verdict that any row group may have events."""
+        return self.undecided()
+
 
 class CountSummaries:
     """The counts of some row groups. Each array has an element for each row of ``table``."""

@@ -76,6 +76,10 @@ class ClearedValues(NamedTuple):
         """Return the verdict that any row group may match."""
         return self.values.undecided()
 
+    def events(self) -> MatchVerdict:
+        """Return the verdict that any row group may have events."""
+        return self.undecided()
+
 
 class DoubtfulGroups:
     """The doubtful row groups of one file. This object holds neither the file nor its index."""

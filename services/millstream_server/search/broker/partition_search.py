@@ -6,6 +6,8 @@ from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from millstream_metadata.exact_case import in_any_case
+from millstream_metadata.metadata_version import EXACT_CASE_VERSION
 from millstream_metadata.topics.topic_config import SEAL_ENABLE
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -105,6 +107,8 @@ class PartitionSearch:
 
     async def search(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         """Like ``search_span``, for this broker itself."""
+        if self._context.cluster.image.metadata_version < EXACT_CASE_VERSION:
+            request = _in_any_case(request)
         while True:
             with suppress(_ChunkMovedError):
                 return await self._search_once(request)
@@ -232,6 +236,16 @@ class PartitionSearch:
                 marker_offset=transaction.marker_offset,
             )
         return source
+
+
+def _in_any_case(request: pb.SearchSpanRequest) -> pb.SearchSpanRequest:
+    """Return a request that finds the same events as it does on a broker of release 0.7.0."""
+    request = copy.copy(request)
+    if request.query:
+        request.query = in_any_case(request.query)
+    for count in request.standing.queries:
+        count.query = in_any_case(count.query)
+    return request
 
 
 def _narrowed(request: pb.SearchSpanRequest, offsets: range) -> pb.SearchSpanRequest:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from millstream_metadata.exact_case import ANY_CASE, in_any_case
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.extractions import with_extractions
 from millstream_server.logs.fields.extraction.names import KEY
@@ -18,6 +19,7 @@ from millstream_server.search.language.parser import (
     extractions_in,
     parse_query,
     required_terms,
+    respects_case,
 )
 from millstream_server.search.terms.equals import Equals
 from millstream_server.search.terms.operators import Not
@@ -31,6 +33,10 @@ _PROBED_SCANS_MAX = 64
 # An unknown value of these fields is probably a typing error.
 _SOURCES = ("service", "host", "file", "container")
 _OBJECT_KEYS = "key={*"
+_OTHER_CASE = (
+    "Some events differ from the query only in letter case. To find them, begin the query with "
+    f"`{ANY_CASE}`."
+)
 
 
 class _Cause(NamedTuple):
@@ -47,6 +53,8 @@ class NoHitsDiagnosis:
     def __init__(self, query: str) -> None:
         causes = islice(_causes(query), _CAUSES_MAX) if len(query) <= _QUERY_LENGTH_MAX else ()
         self._causes = [cause for cause in causes if _is_valid(cause.absent)]
+        #: The probe for the events that only their letter case keeps from matching, if any can.
+        self._any_case = in_any_case(query) if respects_case(parse_query(query)) else ""
         self._matched: set[str] = set()
         #: The probes that a line may match although none was found.
         self._open: set[str] = set()
@@ -56,14 +64,26 @@ class NoHitsDiagnosis:
 
     def ask(self, asked: pb.ProbeRequest) -> None:
         """Add the probes that no line has matched yet to the request for a scan."""
-        if self._scans < _PROBED_SCANS_MAX and self._bytes < _PROBED_BYTES_MAX:
+        if self._may_probe:
             probes = {probe for cause in self._causes for probe in (*cause.present, cause.absent)}
             asked.queries.extend(sorted(probes.difference(self._matched, asked.queries)))
+
+    def ask_about_case(self, asked: pb.ProbeRequest, *, is_log_topic: bool) -> None:
+        """Add the probe for other letter cases to the request for a scan that may meet events.
+        These are rare in a log topic, so only there does the usual limit apply."""
+        is_open = self._any_case and self._any_case not in self._matched
+        if is_open and (self._may_probe or not is_log_topic):
+            asked.queries.append(self._any_case)
+
+    @property
+    def _may_probe(self) -> bool:
+        return self._scans < _PROBED_SCANS_MAX and self._bytes < _PROBED_BYTES_MAX
 
     def take(self, response: pb.SearchSpanResponse) -> None:
         """Take the result of a scan."""
         if response.hits or response.counts.groups or response.has_matches:
             self._causes = []
+            self._any_case = ""
             self.hints = []
         elif response.scan_version:  # Otherwise, the chunk was only divided.
             self._scans += 1
@@ -74,6 +94,10 @@ class NoHitsDiagnosis:
 
     def conclude(self, *, is_complete: bool) -> None:
         """Write the hints, and stop probing. ``is_complete`` says that every chunk was scanned."""
+        if self._any_case in self._matched:
+            self.hints.append(_OTHER_CASE)
+            self._causes = []
+        self._any_case = ""
         for cause in self._causes:
             if self._matched.issuperset(cause.present):
                 is_certain = is_complete and cause.absent not in self._open

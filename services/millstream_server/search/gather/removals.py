@@ -130,8 +130,8 @@ def _periods(catalog: Catalog) -> Iterator[_Period]:
 def _are_disjoint(query: str, condition: str) -> bool:
     """True if no line can match both queries, as with ``level>=error`` and ``level=debug``.
 
-    Only the level proves this, because any other field can have several values. A line of the
-    service ``shop`` with the text ``calling service=cart`` matches a condition on either service.
+    Only the level proves this, because any other field can have several values. A line with
+    the tags ``shop`` and ``cart`` matches a condition on either tag.
     """
     return _possible_levels(query).isdisjoint(_possible_levels(condition))
 

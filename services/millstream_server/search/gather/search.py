@@ -13,6 +13,7 @@ from itertools import filterfalse
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import EXACT_CASE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.topic_scope import Scope
@@ -349,10 +350,18 @@ class Search:
         if not self._request.skip_diagnosis:
             self._diagnosis.ask(partition.topic, request.probes)
             self._no_hits.ask(request.probes)
+            self._ask_about_case(partition.topic, request.probes)
         response = await self._leaders.search_chunk(partition, request)
         self._diagnosis.take(partition.topic, request.probes, response)
         self._no_hits.take(response)
         return response
+
+    def _ask_about_case(self, topic: str, probes: pb.ProbeRequest) -> None:
+        image = self._context.routing.image
+        reads_events = self._parsers_of(topic).reads_events
+        if image.metadata_version >= EXACT_CASE_VERSION and (reads_events or image.schemas.schemas):
+            is_log_topic = not reads_events and self._context.log_topics.includes(topic)
+            self._no_hits.ask_about_case(probes, is_log_topic=is_log_topic)
 
     async def _take_result(
         self, chunk: QueuedChunk, scan: asyncio.Task[pb.SearchSpanResponse]

@@ -4,7 +4,7 @@ A search for ``jdoe`` ignores ``file=/srv/jdoe/app.log``, or ``error`` would fin
 error.log. An erasure must leave no copy of its text, so it also looks inside such headers and in
 keys, and on request in names. Text after ``NOT`` keeps the meaning that it has in a search. A wider
 reach therefore only adds matches: ``hunter2 NOT test`` must not spare a line of /test/app.log.
-Conditions on fields also see mentions after ``NOT``, where a search ignores them.
+Conditions on fields also see mentions, which a search ignores.
 
 The decoded text of a record with a schema can lack a text that its bytes have, as in a field of
 the type ``bytes``. So text is also sought in the stored bytes, except after ``NOT``. Likewise, a
@@ -32,9 +32,11 @@ from millstream_server.search.language.parser import (
     SplitQuery,
     has_blank_value,
     parse_query,
+    respects_case,
     split_positions,
 )
 from millstream_server.search.language.positions import everywhere
+from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.mentions import Mentions
 from millstream_server.search.terms.operators import AllOf, AnyOf, Not, leaves_of
 from millstream_server.search.terms.secrets import HasSecret
@@ -70,7 +72,8 @@ class LineContent(NamedTuple):
 
 
 class ErasureQuery:
-    """As a ``Term``, it matches with the widest reach, so one scan also finds further records."""
+    """As a ``Term``, it matches with the widest reach and in any letter case, so that one scan
+    also finds the similar records that the erasure must report."""
 
     def __init__(self, query: str, *, anywhere: bool) -> None:
         """Raises QueryError."""
@@ -79,26 +82,38 @@ class ErasureQuery:
             raise QueryError("the query is empty", 0)
         #: The query with the reach of a search.
         self.term = term
-        self._leaves = list(leaves_of(term))
+        self._any_case = None
+        if respects_case(term):
+            self._any_case = parse_query(query, Mentions.EVERYWHERE, ignores_case=True)
+        self._leaves = list(leaves_of(AnyOf([term, self._any_case]) if self._any_case else term))
         #: The reach of the erasure.
         self.reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
 
     def matches(self, line: ParsedLine) -> bool:
+        """True if the erasure removes a line, or must report it."""
+        return self.matches_anywhere(line) or (
+            line.is_event
+            and self._any_case is not None
+            and self._matches_within(self._any_case, line, self.reach)
+        )
+
+    def matches_anywhere(self, line: ParsedLine) -> bool:
         """True if an erasure with the widest reach would remove a line."""
-        return self._matches_within(line, Reach.ANYWHERE)
+        return self._matches_within(self.term, line, Reach.ANYWHERE)
 
     def erases(self, line: ParsedLine) -> bool:
         """True if this erasure removes a line."""
-        return self._matches_within(line, self.reach)
+        return self._matches_within(self.term, line, self.reach)
 
-    def _matches_within(self, line: ParsedLine, reach: Reach) -> bool:
+    @staticmethod
+    def _matches_within(term: Term, line: ParsedLine, reach: Reach) -> bool:
         readings = _Readings(line)
 
         def matches(leaf: Term, is_negated: bool) -> bool:
             limit = _limit(reach, is_negated)
             return readings.reach(leaf, limit) <= limit
 
-        return _holds(self.term, matches)
+        return _holds(term, matches)
 
     def reaches_in(
         self, topic: str, pieces: Sequence[LineContent], parsers: ParserSet = NO_PARSERS
@@ -120,6 +135,10 @@ class ErasureQuery:
     def holds_for(self, reaches: bytes, reach: Reach) -> bool:
         """True if a line with this result of ``reaches_in`` matches within a reach."""
         return _holds(self.term, self._results(reaches, reach))
+
+    def holds_in_any_case(self, reaches: bytes) -> bool:
+        """True if the erasure would remove such a line, if it ignored letter case in events."""
+        return _holds(self._any_case or self.term, self._results(reaches, self.reach))
 
     def depends_on_fields(self, reaches: bytes) -> bool:
         """True if ``holds_for`` may be wrong for a line that was not parsed as a whole. Any field
@@ -147,7 +166,10 @@ class ErasureQuery:
 
     def decide(self, table: CellTable) -> MatchVerdict:
         """Decide the conditions on fields by their columns. Such conditions have no reach."""
-        return self.term.decide(table)
+        verdict = self.term.decide(table)
+        if self._any_case is None:
+            return verdict
+        return verdict._replace(possible=verdict.possible | self._any_case.decide(table).possible)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         """Yield the texts to highlight, which are those that a search would find."""
@@ -229,6 +251,8 @@ class _Readings:
     def _is_mentioned(self, leaf: Term) -> bool:
         """True if a condition holds for a pair in a text of an event."""
         names = {condition.field.name.lower() for condition in leaf.conditions()}
+        if isinstance(leaf, FieldTerm):
+            leaf = leaf.for_kind(is_event=True)
         return any(
             not names.isdisjoint(map(str.lower, line.pairs().pairs)) and leaf.matches(line)
             for line in self._texts_with_pairs

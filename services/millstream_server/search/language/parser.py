@@ -3,7 +3,7 @@
 ::
 
     search  = [ "mentions=<both>" | "mentions=<either>" ] query
-    query   = all { "OR" all }
+    query   = [ "case=<any>" ] all { "OR" all }
     all     = ( unary | extract ) { [ "AND" ] ( unary | extract ) }
     extract = ( "extract=<" | "extract_regex=<" ) quoted ">"
     unary   = "NOT" unary | "(" query ")" | field operator value | list | word | secret | paired
@@ -16,6 +16,7 @@
     value   = quoted | text up to a space, or up to a closing parenthesis that it did not open
 
 In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
+In events, ``=`` respects letter case, except in a query after ``case=<any>`` and in a mask.
 A list and a piece of JSON can also be text from a line, so they find that text as well.
 An extraction selects no lines, and defines its fields for the whole query.
 Conditions on ``positions`` combine freely with one another, but only by AND with anything else.
@@ -23,6 +24,8 @@ Conditions on ``positions`` combine freely with one another, but only by AND wit
 
 import operator
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -47,7 +50,7 @@ from millstream_server.search.language.positions import POSITION_NAMES, Position
 from millstream_server.search.terms.comparisons import Compares, Comparison
 from millstream_server.search.terms.equals import Equals, EqualsAbbreviated, EqualsTime
 from millstream_server.search.terms.exists import Exists
-from millstream_server.search.terms.field_term import FieldTerm
+from millstream_server.search.terms.field_term import FieldTerm, ValueTerm
 from millstream_server.search.terms.in_group import InGroup
 from millstream_server.search.terms.levels import ComparesLevel, EqualsLevel
 from millstream_server.search.terms.members import HasMember
@@ -97,6 +100,7 @@ _PAIRED_START = re.compile(r"paired=<")
 _SECRET_START = re.compile(r"(secret(?:_field|_regex)?)=<")
 _EXTRACTION_START = re.compile(r"(extract(?:_regex)?)=<")
 _READING = re.compile(r"\Amentions=<(both|either)>(?:\s|\Z)")
+_ANY_CASE = re.compile(r"\s*+case=<any>(?:\s|\Z)")
 _BARE_WORD = re.compile(r"[^\s>*]*+")
 _WORD_END = re.compile(r">(?![^\s)])")
 _STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
@@ -160,15 +164,20 @@ def _replaced(text: str, spans: list[tuple[int, int, str]]) -> str:
     return text
 
 
-def parse_query(text: str, mentions: Mentions = Mentions.SEARCH) -> Term | None:
+def parse_query(
+    text: str, mentions: Mentions = Mentions.SEARCH, *, ignores_case: bool = False
+) -> Term | None:
     """Return the query, or None if it has no conditions. Raises QueryError. A term knows only its
     line, so ``@offset`` is a field here. A caller with positions uses ``split_positions`` first."""
     extractions = extractions_in(text, reads_positions=False)
     parser = _Parser(text, extractions, mentions, reads_positions=False)
+    parser.ignores_case = ignores_case
     term = parser.parse()
     if term is None or parser.mentions not in (Mentions.BOTH, Mentions.EITHER):
         return term
-    without = parse_query(_READING.sub("", text), Mentions.NOWHERE)
+    without = parse_query(
+        _READING.sub("", text), Mentions.NOWHERE, ignores_case=parser.ignores_case
+    )
     assert without is not None
     # Without a negated field, mentions can only add lines.
     if parser.mentions is Mentions.EITHER:
@@ -206,6 +215,12 @@ def has_trace_id_terms(text: str) -> bool:
     return term is not None and any(isinstance(leaf, EqualsTraceId) for leaf in leaves_of(term))
 
 
+def respects_case(term: Term | None) -> bool:
+    """True if ``case=<any>`` could change which events match a query."""
+    leaves = leaves_of(term) if term else ()
+    return any(isinstance(leaf, FieldTerm) and leaf.depends_on_kind for leaf in leaves)
+
+
 def hints_about(text: str) -> list[foreign_syntax.Hint]:
     """Return the hints about a query, beginning with those about negated terms. Raises
     QueryError."""
@@ -237,8 +252,8 @@ def with_condition(text: str, condition: str) -> str:
     QueryError, also if the result exceeds a limit."""
     parser = _Parser(text)
     parser.parse()
-    if len(parser.alternatives) > 1:
-        start = found.end() if (found := _READING.match(text)) else 0
+    start = found.end() if (found := _READING.match(text)) else 0
+    if len(parser.alternatives) > 1 or _ANY_CASE.match(text, start):
         # The space keeps a final backslash from escaping the parenthesis.
         text = f"{text[:start]}({text[start:]} )"
     combined = f"{text} {condition}"
@@ -288,6 +303,8 @@ class _Parser:
         self._defined = defined
         self._reads_positions = reads_positions
         self.mentions = mentions
+        #: True if ``=`` ignores letter case in events at the current position.
+        self.ignores_case = False
         self.extractions: list[Extraction] = []
         self._at = 0
         self._terms = 0
@@ -311,7 +328,10 @@ class _Parser:
     def parse(self) -> Term | None:
         if self.mentions is Mentions.SEARCH and (found := self._take(_READING)):
             self.mentions = Mentions[found[1].upper()]
-        if len(self._text) - self._at > _QUERY_LENGTH_MAX:
+        self.ignores_case |= self.mentions is Mentions.EITHER
+        # An upgrade adds this prefix to stored queries of any length.
+        prefix = _ANY_CASE.match(self._text, self._at)
+        if len(self._text) - (prefix.end() if prefix else self._at) > _QUERY_LENGTH_MAX:
             problem = f"a query has at most {_QUERY_LENGTH_MAX} characters"
             raise QueryError(problem, _QUERY_LENGTH_MAX)
         if not self._text[self._at :].strip():
@@ -355,9 +375,10 @@ class _Parser:
     def _any_of(self, depth: int) -> _Part:
         start = self._at
         known_count = len(self.positions)
-        terms = [self._all_of(depth)]
-        while self._skip("OR"):
-            terms.append(self._all_of(depth))
+        with self._ignoring_case(self._take(_ANY_CASE) is not None):
+            terms = [self._all_of(depth)]
+            while self._skip("OR"):
+                terms.append(self._all_of(depth))
         if len(terms) == 1:
             return terms[0]
         others = [term for term in terms if not isinstance(term, _OnlyPositions)]
@@ -367,6 +388,13 @@ class _Parser:
         if len(others) < len(terms) or len(self.positions) > known_count:
             raise self._mixed_positions("OR")
         return AnyOf([_operand(term, "OR", start) for term in others])
+
+    @contextmanager
+    def _ignoring_case(self, is_wanted: bool = True) -> Iterator[None]:
+        before = self.ignores_case
+        self.ignores_case |= is_wanted
+        yield
+        self.ignores_case = before
 
     def _mixed_positions(self, keyword: str) -> QueryError:
         return QueryError(
@@ -386,7 +414,8 @@ class _Parser:
             if term is not None and not isinstance(term, _OnlyPositions)
         ]
         if not depth:
-            self.alternatives.append(spelled)
+            form = "(case=<any> {} )" if self.ignores_case else "{}"
+            self.alternatives.append([(form.format(text), term) for text, term in spelled])
         named = [term.positions for _, term in parts if isinstance(term, _OnlyPositions)]
         if len(named) == len(parts):
             return _OnlyPositions(positions.in_all(named))
@@ -502,7 +531,9 @@ class _Parser:
         return LineField(name) if name == PATTERN else field_for(name, self._defined)
 
     def _placed(self, term: FieldTerm) -> Term:
-        """Return a condition that sees mentions if it should do so at the current position."""
+        """Return a condition that treats mentions and letter case as its position demands."""
+        if isinstance(term, ValueTerm) and not self.ignores_case:
+            term = term.exact_in_events()
         is_negated = self._negations % 2 == 1
         self.has_negated_fields |= is_negated
         return term.seeing(mentions=self.mentions.are_seen_by(term, is_negated=is_negated))
@@ -523,6 +554,12 @@ class _Parser:
         if self._text.startswith("mentions=<", start):
             raise QueryError(
                 "mentions=<both> and mentions=<either> are valid only at the start of a search",
+                start,
+            )
+        if self._text.startswith("case=<any>", start):
+            raise QueryError(
+                "write case=<any> and a space at the start of the query, or after an opening "
+                "parenthesis",
                 start,
             )
         if self._take(_WORD_START):
@@ -682,7 +719,8 @@ class _Parser:
         start = self._at
         is_negated = sign == "!="
         self._negations += is_negated
-        term = self._condition(field, sign.removeprefix("!"))
+        with self._ignoring_case():
+            term = self._condition(field, sign.removeprefix("!"))
         self._negations -= is_negated
         self._at = start
         text = "*".join(self._pieces())

@@ -4,6 +4,7 @@ An erasure scans each partition on its leader, so `erasure/broker` merges these 
 """
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.results.hits import HitCollector
@@ -28,24 +29,29 @@ class ErasureMatchCollector(LineCollector):
         self._samples.is_full = not request.hits_max
         self._runs: list[pb.MatchedRun] = []
         self._further: list[pb.MatchedRun] = []
+        self._other_case: list[pb.MatchedRun] = []
 
     def add_rows(self, rows: SelectedRows) -> int:
-        """Add records that match with the widest reach. Those that their stored fields decide match
-        with every reach."""
+        """Add records that the erasure removes or reports. Those that their stored fields decide
+        match with every reach."""
         is_decided = self._query.decide(rows.stored_table(fields_named_by(self._query))).certain
         for index in rows.one_by_one():
             _, _, _, _, headers = rows.record(index)
             if not split_ids_in(headers):
-                is_erased = is_decided.item(index) or self._query.erases(rows.line(index))
-                self._add_match(rows, index, is_erased=is_erased)
+                runs = self._runs if is_decided.item(index) else self._runs_for(rows.line(index))
+                self._add_match(rows, index, runs)
             if self.is_full or rows.context.is_late():
                 return rows.count_through(index)
         return len(rows)
 
-    def _add_match(self, rows: SelectedRows, index: int, *, is_erased: bool) -> None:
+    def _runs_for(self, line: ParsedLine) -> list[pb.MatchedRun]:
+        if self._query.erases(line):
+            return self._runs
+        return self._further if self._query.matches_anywhere(line) else self._other_case
+
+    def _add_match(self, rows: SelectedRows, index: int, runs: list[pb.MatchedRun]) -> None:
         offset = rows.offsets.item(index)
         epoch = rows.epochs.item(index)
-        runs = self._runs if is_erased else self._further
         if runs and (runs[-1].end_offset, runs[-1].leader_epoch) == (offset, epoch):
             runs[-1].end_offset += 1
         else:
@@ -53,7 +59,7 @@ class ErasureMatchCollector(LineCollector):
                 pb.MatchedRun(start_offset=offset, end_offset=offset + 1, leader_epoch=epoch)
             )
         self.is_full = len(runs) >= _RUNS_MAX
-        if is_erased and not self._samples.is_full:
+        if runs is self._runs and not self._samples.is_full:
             self._samples.add_rows(rows.take(slice(index, index + 1)))
 
     def write(self, response: pb.SearchSpanResponse) -> None:
@@ -63,3 +69,4 @@ class ErasureMatchCollector(LineCollector):
         response.hits.extend(samples.hits)
         response.erasure_matches.matched.extend(self._runs)
         response.erasure_matches.further.extend(self._further)
+        response.erasure_matches.other_case.extend(self._other_case)

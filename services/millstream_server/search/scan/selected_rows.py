@@ -228,7 +228,8 @@ class SelectedRows:
 
     def stored_table(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the cells that are known without parsing."""
-        return _rows_of(self.block.stored_fields(names, as_numbers), self.rows)
+        table = _rows_of(self.block.stored_fields(names, as_numbers), self.rows)
+        return table.with_events(self.is_event)
 
     def table(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the cells of some fields or labels: the stored ones, and the others as the bulk

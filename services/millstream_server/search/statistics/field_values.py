@@ -15,8 +15,8 @@ from millstream_server.search.statistics.percentiles import Distribution
 from millstream_server.search.terms.elements import OBJECT
 from millstream_server.search.terms.values import EXACT_MARK, exact_number_in
 
-#: Has enough digits for any sum of doubles, so it never rounds one.
-EXACT = Context(prec=800)
+#: Has enough digits for any sum of doubles, so it never rounds one. Opposite infinities give NaN.
+EXACT = Context(prec=800, traps=[])
 #: A double holds every integer of a smaller magnitude.
 LARGE = 1 << 53
 _DOUBLE_DIGITS = 15
@@ -72,7 +72,7 @@ class FieldValues(Struct, array_like=True, gc=False):
         if self.distinct is not None and text != OBJECT:
             self.used += frequency
             self.distinct.add((hash_of(text),))
-        elif (exact := exact_number_in(text)) is None or exact.is_infinite():
+        elif (exact := exact_number_in(text)) is None:
             self.skipped += frequency
             self.example = max(self.example, repr(text[:_EXAMPLE_LENGTH_MAX]))
         else:
@@ -149,9 +149,10 @@ class FieldValues(Struct, array_like=True, gc=False):
         if value is not None:
             rounded = float(value) or 0.0  # Zero has no sign.
             result.value = rounded
-            is_large = isinstance(value, Decimal) and abs(rounded) >= LARGE
-            if is_large and (value == int(value) or math.isinf(rounded)):
+            if not isinstance(value, Decimal) or not value.is_finite():
+                return result
+            if abs(rounded) >= LARGE and (value == int(value) or math.isinf(rounded)):
                 result.large_integer = str(int(value))
-            elif isinstance(value, Decimal) and value != Decimal(repr(rounded)):
+            elif value != Decimal(repr(rounded)):
                 result.exact_decimal = format(EXACT.normalize(value), "f")
         return result

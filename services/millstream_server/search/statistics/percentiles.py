@@ -20,6 +20,7 @@ RELATIVE_ERROR = 0.01
 EXACT_NUMBERS_MAX = 500
 #: Makes the key of every double positive, so that the sign of a bin can be that of its numbers.
 KEY_OFFSET = 40_000
+_INFINITE_KEY = 2 * KEY_OFFSET
 # The margin absorbs the rounding at the border of a bin.
 _ALPHA = RELATIVE_ERROR - 1e-9
 _GROWTH = 2 * _ALPHA / (1 - _ALPHA)
@@ -33,6 +34,8 @@ def bin_of(number: float) -> int:
     """Return the bin of a number. Bins sort like their numbers, and zero has the bin 0."""
     if not number:
         return 0
+    if math.isinf(number):
+        return _INFINITE_KEY if number > 0 else -_INFINITE_KEY
     key = math.ceil(math.log(abs(number), 2) * _BINS_PER_DOUBLING) + KEY_OFFSET
     return key if number > 0 else -key
 
@@ -75,4 +78,6 @@ class Distribution(Struct, array_like=True, gc=False):
         found, _ = items[bisect_left(last_ranks, rank)]
         if not (self.bins and found):
             return found, 0
+        if abs(found) == _INFINITE_KEY:
+            return math.copysign(math.inf, found), 0
         return math.copysign(_number_for(int(abs(found))), found), RELATIVE_ERROR

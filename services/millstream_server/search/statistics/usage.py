@@ -29,8 +29,6 @@ def usage_warnings(
         name = as_code(quoted_name(source.name))
         if usage.skipped:
             reason = f"Only numbers count, and {usage.example} is not a number."
-            if usage.example in ("'Infinity'", "'-Infinity'", "'NaN'"):
-                reason = f"Only finite numbers count, and {usage.example} is not one."
             if _TIME.search(usage.example):
                 reason += " For times, use `millstream sql`."
             if source.is_distinct:

@@ -1,7 +1,6 @@
 """The term that compares a field with a bound."""
 
-from collections.abc import Callable, Iterator
-from decimal import Decimal
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
@@ -11,14 +10,13 @@ from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.folding import fold
 from millstream_server.search.terms.field_term import ValueTerm
 from millstream_server.search.terms.time_values import bound_in, time_in
-from millstream_server.search.terms.values import exact_number_in
+from millstream_server.search.terms.values import INFINITIES, exact_number_in
 
 if TYPE_CHECKING:
     from millstream_server.logs.fields.bulk.model.table import FieldOccurrences
 
 Comparison = Callable[[Any, Any], bool]
 
-_INFINITIES = {text: Decimal(text) for text in ("Infinity", "-Infinity")}
 _INFINITY = TextPattern("^-?Infinity$", is_exact=False)
 
 
@@ -34,19 +32,13 @@ class Compares(ValueTerm):
         self._compare = compare
         self._text = fold(value)
         self._number = exact_number_in(value)
-        self._number_in_event = _INFINITIES.get(value, self._number)
+        self._number_in_event = INFINITIES.get(value, self._number)
         self._kind = "text" if self._number is None else "number"
         self._time_ns = bound_in(value)
         kernel = None if self._number is None else NumberBound(compare, float(self._number))
-        accepts = self._accepts_in_both if value in _INFINITIES else self._accepts
+        accepts = self._accepts_in_both if value in INFINITIES else self._accepts
         super().__init__(field, TextTest(accepts, kernel))
         self._needs_line = TextTest(self._depends_on_line, kernel and _INFINITY)
-
-    def matches(self, line: ParsedLine) -> bool:
-        return any(map(self._test_for(line), self._texts(line)))
-
-    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(self._test_for(line), self._texts(line))
 
     def decide(self, table: CellTable) -> MatchVerdict:
         certain, possible = super().decide(table)
@@ -73,15 +65,15 @@ class Compares(ValueTerm):
 
     def _accepts_in_event(self, text: str) -> bool:
         bound = self._number_in_event
-        if bound is None or (self._number is not None and text not in _INFINITIES):
+        if bound is None or (self._number is not None and text not in INFINITIES):
             return self._accepts(text)
-        number = _INFINITIES.get(text) or exact_number_in(text)
+        number = INFINITIES.get(text) or exact_number_in(text)
         return number is not None and self._compare(number, bound)
 
     def _accepts_in_both(self, text: str) -> bool:
         return self._accepts(text) and self._accepts_in_event(text)
 
     def _depends_on_line(self, text: str) -> bool:
-        if self._number is not None and text not in _INFINITIES:
+        if self._number is not None and text not in INFINITIES:
             return False
         return self._accepts(text) != self._accepts_in_event(text)

@@ -24,12 +24,14 @@ from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.fields.own_values.values import LineValues
 from millstream_server.search.terms.groups import Labeller, label_for, labeller_for, labels_in
-from millstream_server.search.terms.values import digest
+from millstream_server.search.terms.values import INFINITIES, digest
 
 #: Stands for an object, which is neither a number nor comparable.
 OBJECT = "{…}"
 #: The groups of one line must fit into a response, however long their values are.
 GROUPS_PER_LINE_MAX = 10_000
+# A number beyond the range of doubles is infinite in any line.
+_INFINITE_NUMBER = "1e999"
 # Limits the recursion. The fields of longer paths are not paired.
 _PATH_KEYS_MAX = 64
 
@@ -109,7 +111,7 @@ class LineShares:
             for field, values in zip(self._fields, counted, strict=True)
         ]
         texts = [
-            _texts_in(values, self._labeller(source.field), is_distinct=source.is_distinct)
+            self._texts_in(values, source)
             for source, values in zip(self._inputs, measured, strict=True)
         ]
         may_pair = self._counts_all_elements or len(labels) + len(texts) > 1
@@ -175,9 +177,26 @@ class LineShares:
         if not is_input:
             label = label_for(self._labeller(self._fields[index])(text))
             return _Share({index: label}, {})
-        source = self._inputs[index]
-        text = _measured_text(text, self._labeller(source.field), is_distinct=source.is_distinct)
-        return self._measured(index, [text])
+        return self._measured(index, [self._measured_text(text, self._inputs[index])])
+
+    def _texts_in(self, values: LineValues, source: MeasuredInput) -> list[str]:
+        """Return the measured texts of a field's own values, including equal elements."""
+        if not values.own:
+            return [OBJECT] if values.exists(with_mentions=False) else []
+        texts = (self._measured_text(own, source) for own in values.nullable_texts)
+        return [text for text in texts if text is not None]
+
+    def _measured_text(self, text: str | None, source: MeasuredInput) -> str | None:
+        """Return the text that a statistic receives. As in SQL, null is not a value. Nor is the
+        text "null", unless it has a group apart from null and distinct values are counted."""
+        if text is None:
+            return None
+        if source.is_distinct:
+            labeller = self._labeller(source.field)
+            return None if text == "null" and labeller(None) != "" else labeller(text)
+        if self._line.is_event and text in INFINITIES:
+            return text.replace("Infinity", _INFINITE_NUMBER)
+        return None if text == "null" else text
 
     def _measured(self, index: int, texts: Sequence[str | None]) -> _Share:
         values = dict(enumerate(((index, text) for text in texts), self._value_count))
@@ -231,24 +250,6 @@ class LineShares:
             raise LineLimitError(f"put it into more than {groups_max:,} groups")
         if additions > additions_max:
             raise LineLimitError(f"add more than {additions_max:,} values to groups")
-
-
-def _texts_in(values: LineValues, labeller: Labeller, *, is_distinct: bool) -> list[str]:
-    """Return the measured texts of a field's own values, including an array's equal elements."""
-    if not values.own:
-        return [OBJECT] if values.exists(with_mentions=False) else []
-    texts = (
-        _measured_text(own, labeller, is_distinct=is_distinct) for own in values.nullable_texts
-    )
-    return [text for text in texts if text is not None]
-
-
-def _measured_text(text: str | None, labeller: Labeller, *, is_distinct: bool) -> str | None:
-    """Return the text that a statistic receives. As in SQL, null is not a value. Nor is the text
-    "null", unless it has a group apart from null and the statistic counts distinct values."""
-    if text is None or (text == "null" and not (is_distinct and labeller(None) == "")):
-        return None
-    return labeller(text) if is_distinct else text
 
 
 def _has_elements(values: LineValues) -> bool:

@@ -4,7 +4,7 @@ A kind of term supplies only its ``TextTest``, and the literals of the values th
 """
 
 from abc import abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from copy import copy
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Self
@@ -41,9 +41,32 @@ class FieldTerm(Term):
         term.with_mentions = mentions
         return term
 
+    @property
+    def depends_on_kind(self) -> bool:
+        """True if ``for_kind`` returns different terms for events and log lines."""
+        return False
+
+    def for_kind(self, *, is_event: bool) -> Self:
+        """Return the term that tests every line as this one tests events, or log lines."""
+        return self
+
+    def by_kind(self, events: MatchVerdict, decide: Callable[[Self], MatchVerdict]) -> MatchVerdict:
+        """Decide each entry with the term for its kind, or with both if its kind is unknown."""
+        if not events.possible.any():
+            return decide(self.for_kind(is_event=False))
+        as_event = decide(self.for_kind(is_event=True))
+        if events.certain.all():
+            return as_event
+        as_log = decide(self.for_kind(is_event=False))
+        return MatchVerdict(
+            (as_event.certain | ~events.possible) & (as_log.certain | events.certain),
+            (as_event.possible & events.possible) | (as_log.possible & ~events.certain),
+        )
+
     @abstractmethod
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
-        """Return the results of ``matches``, as far as the field's table determines them."""
+        """Return the results of ``matches``, as far as the field's table determines them. The table
+        does not know its events, so the term must not be one that ``depends_on_kind``."""
 
     def conditions(self) -> Iterator[FieldCondition]:
         yield FieldCondition(self.field, self._kind)
@@ -57,33 +80,51 @@ class FieldTerm(Term):
 class ValueTerm(FieldTerm):
     """Matches if its test accepts any text of a field."""
 
+    #: Takes the place of ``text_test`` in events, and accepts only some of its texts.
+    _event_test: TextTest | None = None
+
     def __init__(self, field: LineField, test: TextTest) -> None:
         super().__init__(field)
         self.text_test = test
 
+    @property
+    def depends_on_kind(self) -> bool:
+        return self._event_test is not None
+
+    def exact_in_events(self) -> Self:
+        """Return the same condition, except that letter case matters in events."""
+        term = copy(self)
+        term._event_test = self._exact_test() if self.field.is_in_record else None
+        return term
+
+    def for_kind(self, *, is_event: bool) -> Self:
+        if self._event_test is None:
+            return self
+        term = copy(self)
+        term._literals = self._literals
+        term.text_test = self._event_test if is_event else self.text_test
+        term._event_test = None
+        return term
+
     def matches(self, line: ParsedLine) -> bool:
-        return any(map(self.text_test.accepts, self._texts(line)))
+        return any(map(self._test_for(line), self._texts(line)))
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        """A cell does not say which of its texts are mentions. If these do not count, only the
-        cell's own value proves a match, unless it is a standard name that the line may lack."""
-        in_texts = table.test(self.field.name, CellTest(self.text_test))
-        if self.with_mentions:
-            return in_texts
-        if self.field.is_level:
-            return in_texts._replace(certain=table.undecided().certain)
-        certain = table.test(self.field.name, CellTest(self.text_test, is_for_value=True)).certain
-        if self.text_test.accepts(""):
-            has_value = table.test(self.field.name, lambda cell: cell.value is not None)
-            certain = certain & has_value.certain
-        return in_texts._replace(certain=certain)
+        if self.depends_on_kind:
+            return self.by_kind(table.events(), lambda term: term.decide(table))
+        test = CellTest(self.text_test, with_mentions=self.with_mentions)
+        verdict = table.test(self.field.name, test)
+        # The value in the cell of a level is a standard name, which the line may lack.
+        if self.field.is_level and not self.with_mentions:
+            return verdict._replace(certain=table.undecided().certain)
+        return verdict
 
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
         matches = table.accepted_by(self.text_test, with_mentions=self.with_mentions)
         return MatchVerdict(matches, matches | table.is_unread)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(self.text_test.accepts, self._texts(line))
+        return filter(self._test_for(line), self._texts(line))
 
     def required(self) -> Requirements:
         return self._literals
@@ -96,13 +137,20 @@ class ValueTerm(FieldTerm):
         """Return the literals that every accepted text contains."""
         return ()
 
+    def _exact_test(self) -> TextTest | None:
+        """Return the test that respects letter case, if it differs from ``text_test``."""
+        return None
+
+    def _test_for(self, line: ParsedLine) -> Callable[[str], object]:
+        return ((line.is_event and self._event_test) or self.text_test).accepts
+
     def _texts(self, line: ParsedLine) -> list[str]:
         return self.field.read(line).texts(with_mentions=self.with_mentions)
 
 
 class OwnValueTerm(FieldTerm):
     """Matches if its test accepts a value under which a line is counted. A missing field counts as
-    the empty text. In a search, such a term never sees mentions."""
+    the empty text."""
 
     with_mentions = False
 

@@ -3,9 +3,9 @@
 The line ``{"status":503,"msg":"expected status=200"}`` mentions the status 200. It matches::
 
                  status=200   status!=200
-    SEARCH       yes          yes
-    EVERYWHERE   yes          no
+    SEARCH       no           yes
     NOWHERE      no           yes
+    EVERYWHERE   yes          no
     BOTH         no           no
     EITHER       yes          yes
 
@@ -21,10 +21,11 @@ from millstream_server.search.terms.field_term import FieldTerm, OwnValueTerm
 class Mentions(Enum):
     """A way to read a filter."""
 
-    #: A mention can add a line, but never hide one.
+    #: Only own values count.
     SEARCH = auto()
     #: For erasures: a mention counts like an own value.
     EVERYWHERE = auto()
+    #: Like ``SEARCH``, as one half of a policy's condition, which reads secrets and IDs literally.
     NOWHERE = auto()
     #: For drops and samples: the filter must hold both with and without the mentions.
     BOTH = auto()
@@ -41,10 +42,10 @@ class Mentions(Enum):
     def are_seen_by(self, term: FieldTerm, *, is_negated: bool) -> bool:
         """True if a term sees mentions. A negated term is within an odd number of negations. For
         ``BOTH`` and ``EITHER``, this describes the half that has the mentions."""
-        if self is Mentions.NOWHERE:
+        if self in (Mentions.SEARCH, Mentions.NOWHERE):
             return False
         if not isinstance(term, OwnValueTerm):
-            return not (self is Mentions.SEARCH and is_negated)
+            return True
         if is_negated:
             return self in (Mentions.EVERYWHERE, Mentions.BOTH)
         return self is Mentions.EITHER

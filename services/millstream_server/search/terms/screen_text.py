@@ -4,7 +4,7 @@ A screen does not escape backslashes, so each escape may also stand for itself, 
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -31,8 +31,12 @@ class EqualsScreenText(ValueTerm):
     """``field=value``, with escapes in the value."""
 
     def __init__(self, field: LineField, pieces: Sequence[str]) -> None:
+        self._pieces = pieces
         self._text = ScreenText(pieces)
         super().__init__(field, TextTest(self._text.equals))
+
+    def _exact_test(self) -> TextTest:
+        return TextTest(ScreenText(self._pieces, spelling=str).equals)
 
     def _in_value(self) -> Requirements:
         return self._text.required()
@@ -41,7 +45,9 @@ class EqualsScreenText(ValueTerm):
 class ScreenText:
     """Text with escapes, anywhere in a line."""
 
-    def __init__(self, pieces: Sequence[str]) -> None:
+    def __init__(self, pieces: Sequence[str], spelling: Callable[[str], str] = fold) -> None:
+        """``equals`` compares the results of ``spelling``."""
+        self._spelling = spelling
         # In each piece, plain text and escapes alternate.
         self._pieces = [_ESCAPE.split(piece) for piece in pieces]
 
@@ -51,9 +57,9 @@ class ScreenText:
 
         pattern = ".*?".join(
             "".join(
-                f"(?:{re.escape(part)}|{_pattern_for(part)})"
+                f"(?:{re.escape(part)}|{_pattern_for(part, self._spelling)})"
                 if index % 2
-                else re.escape(fold(part))
+                else re.escape(self._spelling(part))
                 for index, part in enumerate(parts)
             )
             for parts in self._pieces
@@ -62,7 +68,7 @@ class ScreenText:
 
     def equals(self, text: str) -> bool:
         """True if a screen may show the whole of a text in this way."""
-        return self._compiled.fullmatch(fold(without_surrogates(text))) is not None
+        return self._compiled.fullmatch(self._spelling(without_surrogates(text))) is not None
 
     def matches(self, line: ParsedLine) -> bool:
         return next(self.matched_texts(line), None) is not None
@@ -83,11 +89,11 @@ class ScreenText:
         return iter(())
 
 
-def _pattern_for(escape: str) -> str:
+def _pattern_for(escape: str, spelling: Callable[[str], str]) -> str:
     """Return a regular expression for the characters that an escape stands for."""
     if escape in _NAMED:
         return _NAMED[escape]
     text = "".join(chr(int(code[1:], 16)) for code in escape.split("\\")[1:])
-    pattern = re.escape(fold(without_surrogates(text)))
+    pattern = re.escape(spelling(without_surrogates(text)))
     # Queries read the bytes that are not valid UTF-8 as replacement characters.
     return f"{pattern}|\ufffd+" if escape[1] == "x" and not text.isascii() else pattern

@@ -28,6 +28,8 @@ ABBREVIATION_LENGTH = 200
 EXACT_MARK = "\ufdd0"
 #: The label of an event's empty text. The empty label stands for null and for a missing field.
 EMPTY_TEXT = EXACT_MARK
+#: JSON lacks the infinities, so an event has their names. In a log line, these are words.
+INFINITIES = {name: Decimal(name) for name in ("Infinity", "-Infinity")}
 _EDGE_LENGTH = 90
 _DIGEST_BYTES = 8
 _DIGEST = re.compile(r"…\[([0-9a-f]{16})\]…")
@@ -36,9 +38,14 @@ _BARE_VALUE = re.compile(r"(?!(AND|OR|NOT)$)\w+")
 
 
 def normalized(text: str) -> str:
-    """Return a value without the differences that ``field=value`` ignores: letter case, and the
-    notation of a number."""
+    """Return a value without the differences that ``field=value`` ignores in a log line: letter
+    case, and the notation of a number."""
     return in_plain_notation(fold(text))
+
+
+def has_letter_case(text: str) -> bool:
+    """True if a text has another spelling that differs only in letter case."""
+    return text.lower() != text.upper()
 
 
 def pattern_of_equals(value: str) -> TextPattern:

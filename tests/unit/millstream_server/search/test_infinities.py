@@ -1,4 +1,4 @@
-"""The infinities of an event are numbers in comparisons. In a log line, they are words."""
+"""An event's infinities are numbers in comparisons and statistics. A log line's are words."""
 
 import json
 from math import inf, isfinite, nan
@@ -6,6 +6,8 @@ from operator import ge, gt, le, lt
 
 import pytest
 
+from millstream_server.cli.commands.logs.rendering.counts import Count, count_object
+from millstream_server.cli.commands.logs.rendering.statistics import _figures
 from millstream_server.policies.rewriting.messages import PolicyRule
 from tests.fakes.all_tiers import logs_in_all_tiers
 from tests.fakes.events import Events
@@ -46,14 +48,41 @@ async def test_a_comparison_finds_the_infinities_of_events_only(tmp_path, langua
             for bound in inf, -inf:
                 expected = [at for at, x in enumerate(numbers) if compare(x, bound)]
                 assert await offsets(log, f"xs{sign}{spelled(bound)}") == expected
-        names = ["sum(x)", "min(x)", "max(x)"]
+        names = ["min(x)", "max(x)", "min(xs)", "max(xs)", "sum(x)", "avg(x)"]
         found = await log.search("xs=*", count={"statistics": names})
-        finite = list(filter(isfinite, numbers))
-        assert [each.value for each in found.counts[0].statistics] == [sum(finite), -5, max(finite)]
-        assert found.progress.warnings == [
-            f"Statistics skipped 3 of {len(numbers)} values of `x`. Only finite numbers count, and "
-            "'NaN' is not one."
-        ]
+        values_found = [spelled(each.value) for each in found.counts[0].statistics]
+        assert values_found == [*["-Infinity", "Infinity"] * 2, "NaN", "NaN"]
+        assert found.progress.warnings[0] == (
+            f"Statistics skipped 1 of {len(numbers)} values of `x`. Only numbers count, and "
+            "'NaN' is not a number."
+        )
+        [group] = (await log.search("x>0", count={"statistics": ["sum(x)", "avg(x)"]})).counts
+        assert [each.value for each in group.statistics] == [inf, inf]
+        [group] = (await log.search("NOT xs=*", count={"statistics": ["max(x)"]})).counts
+        assert not group.statistics[0].HasField("value")
+
+
+@pytest.mark.parametrize("others", [10, 600])
+async def test_infinities_count_in_percentiles_and_rankings(tmp_path, others):
+    events = Events()
+    write = events.add("AVRO", record("Reading", field("x", "double"), field("site", "string")))
+    readings = {"high": [inf] * others, "low": [-inf, 1], "both": [inf, -inf]}
+    readings["usual"] = [at + 0.5 for at in range(others)]
+    values = [write({"x": spelled(x), "site": site}) for site in readings for x in readings[site]]
+    for log in logs_in_all_tiers(tmp_path, [(None, value, []) for value in values], events):
+        [group] = (await log.search(count={"statistics": ["p75(x)"]})).counts
+        assert (group.statistics[0].value, group.statistics[0].relative_error) == (inf, 0)
+        for field_name, first in ("site", "high"), ("x", "Infinity"):
+            top = {"fields": [field_name], "statistics": ["sum(x)"], "top": 1, "top_by": "sum(x)"}
+            [group] = (await log.search(count=top)).counts
+            assert (group.values, group.statistics[0].value) == ([first], inf)
+
+
+def test_the_command_line_shows_an_infinite_statistic():
+    counts = [Count(None, (), 1, {"max(x)": x}) for x in (inf, -inf, nan, 1.5)]
+    found = [count_object(count, (), None)["max(x)"] for count in counts]
+    assert found == ["Infinity", "-Infinity", "NaN", 1.5]
+    assert list(_figures(counts, "max(x)")) == ["inf", "-inf", "nan", "1.5"]
 
 
 @pytest.mark.parametrize("others", [0, 600])

@@ -1,4 +1,4 @@
-"""A mention can add a line to a search, but never hide one. Erasures and policies differ."""
+"""A search uses a line's own values. Only erasures and policies see its mentions."""
 
 import json
 from random import Random
@@ -13,6 +13,8 @@ from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.filtering.decisions import decide_lines
 from millstream_server.search.scan.filtering.line_block import LineBlock
 from millstream_server.search.terms.mentions import Mentions
+from tests.fakes.all_tiers import logs_in_all_tiers
+from tests.fakes.events import Events
 from tests.fakes.odd_lines import Records
 from tests.fakes.sealed_search import SealedLog, UnsealedLog
 from tests.fakes.search_reference import query_about_mentions, records_with_mentions
@@ -63,8 +65,10 @@ def check_verdicts(term, lines, expected, label):
         ("service=agent", '{"service":"shop"}', [("service", b"agent")]),
     ],
 )
-def test_a_condition_that_only_a_mention_meets_never_hides_or_drops_a_line(query, value, headers):
-    assert readings_matching(query, value, headers) == {"SEARCH", "EVERYWHERE", "EITHER"}
+def test_a_condition_that_only_a_mention_meets_selects_a_line_only_for_masks_and_erasures(
+    query, value, headers
+):
+    assert readings_matching(query, value, headers) == {"EVERYWHERE", "EITHER"}
     assert readings_matching(f"NOT ({query})", value, headers) == {"SEARCH", "NOWHERE", "EITHER"}
 
 
@@ -94,6 +98,15 @@ def test_the_service_of_a_quoted_line_does_not_depend_on_its_words(text):
     assert not readings_matching("service=sshd", json.dumps(line))
 
 
+async def test_a_count_of_errors_ignores_a_mentioned_status_in_every_tier(tmp_path):
+    values = [b'{"status":200,"message":"retried after status=502"}', b'{"status":502}'] * 100
+    for log in logs_in_all_tiers(tmp_path, [(None, value, []) for value in values], Events()):
+        for query, expected in ("status>=500", 100), ("status!=502", 100), ('"status=502"', 100):
+            [found] = (await log.search(query, count={})).counts
+            assert found.count == expected
+        assert not (await log.search("status=200 status=502")).hits
+
+
 def test_only_the_start_of_a_search_can_select_the_reading_of_a_policy():
     line = ParsedLine("", None, FAILURE.encode(), ())
     assert not parse_query("mentions=<both> status!=200").matches(line)
@@ -114,7 +127,7 @@ def test_lines_cells_and_tables_agree_with_the_reference_in_every_reading(seed, 
     for query in (query_about_mentions(random) for _ in range(20)):
         for mentions, holds in {
             Mentions.SEARCH: query.matches,
-            Mentions.NOWHERE: query.matches_own_values,
+            Mentions.NOWHERE: query.matches,
             Mentions.EVERYWHERE: query.erases,
             Mentions.BOTH: query.drops,
             Mentions.EITHER: query.masks,

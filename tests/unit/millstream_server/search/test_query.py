@@ -114,7 +114,7 @@ def test_a_bare_name_is_found_in_a_message_that_is_an_object():
 
 def test_a_line_that_is_not_json_is_found_by_its_text_and_its_pairs():
     line = b'{broken \xff level=error msg="disk full" took=12'
-    assert matches('broken level>=warning message="disk full" took>10', line)
+    assert matches('broken level>=warning "disk full" took>10', line)
     assert matches("message~^Jan", b"Jan 31 sshd: accepted")
     assert not matches("level=info", line)
 

@@ -80,6 +80,7 @@ export function figureWriter(groups: readonly SearchCount[], text: string) {
     if (!text) return count(lines);
     const { value, relativeError } = result ?? {};
     if (value === undefined) return UNKNOWN;
+    if (!Number.isFinite(value) && !result?.largeInteger) return decimal(value);
     const duration = durationIn(unit, value);
     if (relativeError) return `≈ ${duration ?? significant(value)}`;
     if (duration) return duration;

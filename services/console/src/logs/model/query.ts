@@ -63,8 +63,9 @@ function outerWords(query: string): string[] {
   return outer.split(/\s+/);
 }
 
-function hasOuterOr(query: string): boolean {
-  return outerWords(query).includes("OR");
+/** True if a part of a query would also apply to any terms after it. */
+function needsParentheses(query: string): boolean {
+  return query.startsWith("case=<any>") || outerWords(query).includes("OR");
 }
 
 /** Returns the simple terms, such as `level>=error`, that every hit of a query matches. */
@@ -77,7 +78,7 @@ export function requiredTerms(query: string): string[] {
  * fields for the whole query, even within parentheses. */
 export function narrowed(...queries: string[]): string {
   const parts = [...new Set(queries.map((query) => query.trim()).filter(Boolean))];
-  return parts.map((part) => (parts.length > 1 && hasOuterOr(part) ? `(${part})` : part)).join(" ");
+  return parts.map((part) => (parts.length > 1 && needsParentheses(part) ? `(${part})` : part)).join(" ");
 }
 
 export function topicList(text: string): string[] {

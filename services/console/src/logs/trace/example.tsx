@@ -12,7 +12,7 @@ import type { Spec } from "../model/spec";
 import { linesOf } from "../search/responses";
 import { SLOWEST } from "./model";
 
-// A hit may only mention the field, or have a placeholder in it.
+// A hit may have a placeholder in the field.
 const CANDIDATES_MAX = 20n;
 const ATTEMPTS_MAX = 3;
 

@@ -11,6 +11,7 @@ from millstream_server.alerts.delivery.payloads.notification import (
     NotificationSample,
 )
 from millstream_server.alerts.delivery.payloads.text import excerpt, iso_time, shortened
+from millstream_server.runtime.text.json_numbers import json_number
 
 _LENGTH_MAX = 4000
 
@@ -58,7 +59,7 @@ def values(notification: Notification) -> dict[str, object]:
 
 
 def _number(rounded: float | None, digits: str) -> object:
-    return msgspec.Raw(digits) if digits else rounded
+    return msgspec.Raw(digits) if digits else json_number(rounded)
 
 
 def _line(sample: NotificationSample) -> dict[str, object]:

@@ -226,6 +226,10 @@ class LabelledGroups(NamedTuple):
         """Return the verdict that any row group may match."""
         return self.values.undecided()
 
+    def events(self) -> MatchVerdict:
+        """Return the verdict that any row group may have events."""
+        return self.undecided()
+
 
 def _packed(numbers: Integers, kind: str) -> bytes:
     return zlib.compress(numbers.astype(kind).tobytes(), 3)

@@ -57,9 +57,9 @@ class SeriesScorer:
         if self.is_count:
             return count
         value = self._plan.decode(reduced).inputs[0].value(self._statistic)[0]
-        if value is None:
+        if value is None or math.isnan(value):
             return NO_SCORE
-        return int(value) if value == int(value) and math.isfinite(value) else float(value)
+        return int(value) if math.isfinite(value) and value == int(value) else float(value)
 
     def bound(self, score: float, forgotten: float) -> float:
         """Return the highest score of a series that may also have forgotten lines."""

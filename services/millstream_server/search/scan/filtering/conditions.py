@@ -1,7 +1,7 @@
 """Decides the conditions on fields.
 
-Take ``service=shop``. A line with that header matches, and a line without it cannot match unless
-its bytes spell ``shop``. Only the remaining lines are parsed, and the field's table decides.
+Take ``region=north``. A line with that header matches, and a line without it cannot match unless
+its bytes spell ``north``. Only the remaining lines are parsed, and the field's table decides.
 """
 
 from functools import partial
@@ -38,6 +38,8 @@ _LITERAL_SETS_MAX = 3
 
 def condition_by_bytes(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     """Decide the lines whose topic, key, headers or spelling suffice."""
+    if term.depends_on_kind:
+        return term.by_kind(block.stored.events(), partial(condition_by_bytes, block=block))
     if isinstance(term.field, DerivedField):
         return block.undecided()
     if not term.field.is_in_record:
@@ -52,6 +54,8 @@ def condition_by_bytes(term: FieldTerm, block: LineBlock) -> MatchVerdict:
 
 def condition_by_parsing(term: FieldTerm, block: LineBlock) -> MatchVerdict:
     """Decide lines that ``condition_by_bytes`` has left open."""
+    if term.depends_on_kind:
+        return term.by_kind(block.stored.events(), partial(condition_by_parsing, block=block))
     name = term.field.name
     if isinstance(term.field, DerivedField):
         return term.decide(table_of(block.lines, [name]))

@@ -29,7 +29,7 @@ class LineBlock:
         self.lines = lines
         self.topic = topic
         #: The cells that need no parsing.
-        self.stored = stored
+        self.stored = stored.with_events(lines.raw.is_event)
         self._read_keys = read_keys
 
     def __len__(self) -> int:

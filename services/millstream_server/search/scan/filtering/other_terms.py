@@ -51,7 +51,7 @@ def other_by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
     if isinstance(term, HasTemplate):
         return _by_signatures(term, block)
     fields = dict.fromkeys(condition.field.name for condition in term.conditions())
-    return term.decide(block.lines.table(list(fields)))
+    return term.decide(block.lines.table(list(fields)).with_events(block.lines.raw.is_event))
 
 
 def _by_signatures(term: HasTemplate, block: LineBlock) -> MatchVerdict:

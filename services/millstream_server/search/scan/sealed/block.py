@@ -13,6 +13,7 @@ from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.fields.bulk.model.raw_lines import event_rows
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.sealing.index.places import ALL_PLACES, ENVELOPES, Zones, zones_of
@@ -225,7 +226,8 @@ class SealedBlock(RecordBlock):
             table = self._segment.fields(self.numbers, names, as_numbers, self._unaffected)
             self._columns.fields.append(_ReadFields(frozenset(names), table))
             self._columns.column_bytes += table_bytes(table)
-        return self._with_sizes(table, names, as_numbers)
+        is_event = event_rows(self.row_count, self._segment.parsers, self.is_event)
+        return self._with_sizes(table, names, as_numbers).with_events(is_event)
 
     def may_have_elements(self, names: Sequence[str]) -> list[Booleans]:
         return self._segment.may_have_elements(self.numbers, names)

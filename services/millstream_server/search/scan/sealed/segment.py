@@ -371,6 +371,8 @@ class SearchedSegment:
         if counts is None:
             return None
         counts = copy(counts)
+        if not any(map(self._has_events, range(len(self.groups)))):
+            counts.table = counts.table.with_events(None)
         if doubtful := self._doubtful_groups(unaffected):
             is_doubtful = np.isin(counts.row_groups, list(doubtful))
             for field in counts.table.columns:
@@ -608,4 +610,4 @@ def _with_irregular(table: FieldTable, field: str, rows: Booleans) -> FieldTable
     numbers = dict(table.numbers)
     if field in numbers:
         numbers[field] = np.where(rows, np.nan, numbers[field])
-    return FieldTable(table.row_count, {**table.columns, field: Cells(codes, distinct)}, numbers)
+    return table._replace(columns={**table.columns, field: Cells(codes, distinct)}, numbers=numbers)

@@ -4,6 +4,7 @@ Consecutive windows share most of their buckets. The sums of aligned runs of 4, 
 buckets are therefore cached, so that a window costs about ten merges for each group.
 """
 
+import math
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -115,7 +116,9 @@ class TimeBuckets:
         digits = ""
         if self._plan is not None and tally.partial is not None:
             [result] = self._plan.results(tally.partial)
-            value = result.value if result.HasField("value") else None
+            # Opposite infinities add up to NaN, which is neither above nor below a threshold.
+            is_number = result.HasField("value") and not math.isnan(result.value)
+            value = result.value if is_number else None
             digits = result.large_integer or result.exact_decimal
             if self._plan.statistics[0].function == "avg":
                 digits = tally.partial.inputs[0].long_average()

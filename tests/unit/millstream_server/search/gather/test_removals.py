@@ -114,11 +114,10 @@ def test_a_policy_for_other_levels_is_left_out(query, is_mentioned):
     assert bool(mentioned(image, query)) == is_mentioned
 
 
-def test_a_policy_for_another_service_is_mentioned_because_a_line_can_match_both():
-    line = ParsedLine("logs", None, b"calling service=cart", [("service", b"shop")])
-    assert parse_query("service=cart").matches(line)
-    assert parse_query("service=shop").matches(line)
-    assert mentioned(image_of(current(where="service=cart")), "service=shop")
+def test_a_policy_for_another_value_is_mentioned_because_a_line_can_match_both():
+    line = ParsedLine("logs", None, b'{"tag":["cart","shop"]}', ())
+    assert parse_query("tag=cart tag=shop").matches(line)
+    assert mentioned(image_of(current(where="tag=cart")), "tag=shop")
 
 
 def test_a_range_before_the_remembered_definitions_says_so():

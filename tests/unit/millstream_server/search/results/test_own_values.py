@@ -149,7 +149,7 @@ async def test_every_reader_takes_the_first_value_of_a_repeated_name(log_of, tex
     assert await checked_groups(log) == {"5": copies}
     assert await statistic(log, "sum(v)") == 5 * copies
     assert values_of(line_of(text), ["v"], ()) == {"v": "5"}
-    expected = {"v=7": 1, "v===7": 0, "v!=5": 0, "v!=7": int(is_mention)}
+    expected = {"v=7": int(not is_mention), "v===7": 0, "v!=5": 0, "v!=7": int(is_mention)}
     assert {query: await count(log, query) / copies for query in expected} == expected
 
 

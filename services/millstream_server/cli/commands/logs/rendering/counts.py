@@ -24,6 +24,7 @@ from millstream_server.cli.commands.logs.rendering.terminal_text import (
     width_of,
 )
 from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.json_numbers import json_number
 
 _GAP = "  "
 _BAR_WIDTH_MIN = 10
@@ -97,7 +98,7 @@ def count_object(
         }
     out["count"] = count.hits
     for name, value in count.stats.items():
-        out[name] = msgspec.Raw(f"{value:f}") if isinstance(value, Decimal) else value
+        out[name] = msgspec.Raw(f"{value:f}") if isinstance(value, Decimal) else json_number(value)
     if count.relative_errors:
         out["relativeErrors"] = count.relative_errors
     return out

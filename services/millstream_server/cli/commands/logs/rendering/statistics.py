@@ -1,5 +1,6 @@
 """Shows the statistics of groups as a table."""
 
+import math
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
 
@@ -87,6 +88,8 @@ def _figures(counts: Sequence[Count], name: str) -> Iterator[str]:
 
 def _decimals(value: float, is_estimate: bool) -> int:
     """Return all decimals of a short number, or else enough for its leading digits."""
+    if not math.isfinite(value):
+        return 0
     if round(value, _SIGNIFICANT_DIGITS) != value or is_estimate:
         leading = float(f"{value:.{_SIGNIFICANT_DIGITS}g}")
         value = leading if is_estimate or abs(value) < 10 else round(value, 1)
