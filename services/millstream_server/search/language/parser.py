@@ -42,6 +42,7 @@ from millstream_server.logs.derived_fields.fields import (
     shown_name_of,
 )
 from millstream_server.logs.fields.own_values.line_field import LineField
+from millstream_server.logs.fields.parsing.keys import MESSAGE
 from millstream_server.logs.fields.parsing.numbers import number_in
 from millstream_server.logs.formats.level_names import rank_of
 from millstream_server.search.language import foreign_syntax, positions
@@ -530,7 +531,7 @@ class _Parser:
         # Apart from ``_template``, a condition on this name concerns a line's own field.
         return LineField(name) if name == PATTERN else field_for(name, self._defined)
 
-    def _placed(self, term: FieldTerm) -> Term:
+    def _placed(self, term: FieldTerm) -> FieldTerm:
         """Return a condition that treats mentions and letter case as its position demands."""
         if isinstance(term, ValueTerm) and not self.ignores_case:
             term = term.exact_in_events()
@@ -672,8 +673,13 @@ class _Parser:
     def _members(self, pasted: PastedJson) -> Term:
         self._terms += len(pasted.values) - 1
         self._note_blank([value for _, value in pasted.values])
-        members = [HasMember(LineField(name), value) for name, value in pasted.values]
-        return AllOf([self._placed(member) for member in members])
+        return AllOf([self._member(name, value) for name, value in pasted.values])
+
+    def _member(self, name: str, value: str) -> Term:
+        member = self._placed(HasMember(LineField(name), value))
+        # A message that wraps another line is not the own message, but pasting must find it.
+        is_text = name == MESSAGE and self.mentions is Mentions.SEARCH
+        return member.seeing(mentions=True) if is_text else member
 
     def _list(self, found: re.Match[str]) -> Term:
         field = self._field(found[1])

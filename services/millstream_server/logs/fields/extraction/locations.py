@@ -103,7 +103,7 @@ class Role(IntEnum):
     #: Another form of an own value, such as ``err`` for the level ERROR, or the whole text around
     #: a message, or a later value of a repeated key. Every condition except ``===`` compares it.
     VARIANT = auto()
-    #: A value that can add a line to a search, but never hides it.
+    #: A value that the line only talks about. Only policies and erasures see it.
     MENTION = auto()
 
 

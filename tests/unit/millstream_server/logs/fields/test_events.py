@@ -172,7 +172,7 @@ def test_a_field_of_a_log_line_can_be_read_as_it_is_written(value, name, texts):
     ("key", "query", "matches"),
     [
         (b'{"shop":{"id":7},"level":"warn"}', "@key.shop.id=7 @key.level===warn", True),
-        (b'{"city":"K\\u00f6ln"}', "@key.city=köln", True),
+        (b'{"city":"K\\u00f6ln"}', "@key.city=Köln", True),
         (b'{"shop":8}', "@key.shop=7", False),
         (b"shop=7", "@key.shop=7 OR @key.message=*", False),
         (None, "@key.shop=*", False),

@@ -32,13 +32,13 @@ def line_of(value, headers=()):
         ({"message": "no stock\n", "cause": "tea\r\n"}, 'message="no stock" cause=tea'),
         (r'msg=failed err="Get \"/items\": refused"', "err~refused 'Get \"/items\"'"),
         ({"message": "login failed user=kim"}, "user=kim"),
-        ({"message": "login failed user=kim", "user": "root"}, "user=kim user=root"),
+        ({"message": "login failed user=kim", "user": "root"}, "user!=kim user=root"),
         ('level=info msg="login failed user=kim"', "user=kim"),
-        ("sent to=kim, and more", 'to="kim,"'),
+        ("sent to=kim, and more", 'to=kim "to=kim,"'),
         ("type=USER_AUTH msg=audit(1767225600.101:77): res=failed", "message~failed"),
         (
             "2026-01-01 00:00:01 ERROR it failed event=upload",
-            "message~^2026.*failed message=upload",
+            "message~^2026.*failed event=upload",
         ),
         ('{"msg":"cannot decode","msg":"m-17"}', "decode m-17"),
         ('{"a":{"id":"order","id":"parcel"}}', "a.id=order a.id=parcel"),
@@ -82,14 +82,14 @@ def test_a_word_matches_the_header_of_a_collector_only_as_a_whole():
     assert parse_query("web-1 NOT web NOT error file=*error.log").matches(line)
 
 
-def test_a_field_of_the_line_overrides_the_header_of_a_collector_only_in_counts():
+def test_a_field_of_the_line_overrides_the_header_of_a_collector():
     line = line_of({"hostname": "a", "user": "a"}, [("host", b"b"), ("user", b"b")])
-    assert parse_query("host=a host=b headers.host=b user=a user=b").matches(line)
+    assert parse_query("host=a host!=b headers.host=b user=a user=b").matches(line)
     assert LineField("host").read(line).own_texts == ["a"]
 
 
 @pytest.mark.parametrize(
-    "text", ["calling service=db host=db", "name | price", "2026-01-31T12:00:00Z request failed: x"]
+    "text", ["calling service=db host=db", "2026-01-31T12:00:00Z request failed: x"]
 )
 def test_a_sentence_does_not_override_the_header_of_a_collector(text):
     line = line_of(text, [("service", b"cart"), ("host", b"web")])

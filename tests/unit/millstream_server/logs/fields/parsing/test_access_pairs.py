@@ -31,7 +31,7 @@ def test_a_request_adds_nothing_to_the_fields_of_the_format_and_the_headers(text
 def test_other_parameters_of_a_request_are_found():
     text = ACCESS_LINE.format("GET /a?q=clock&user=kim&key=7 HTTP/1.1", "c")
     line = ParsedLine("", b"edge", text.encode(), HEADERS)
-    assert parse_query("q=clock user=kim key=7").matches(line)
+    assert parse_query("q=clock user=kim key=edge key!=7").matches(line)
 
 
 @pytest.mark.parametrize(
