@@ -37,6 +37,8 @@ FORGOTTEN_BACKUPS_VERSION = 18
 QUEUE_REGISTRATION_VERSION = 18
 #: The version from which ``=`` respects letter case in events (release 0.8.0).
 EXACT_CASE_VERSION = 18
+#: The version from which every broker can evaluate a rule of the kind below (release 0.8.0).
+BELOW_RULES_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 #: Why a node stops that has met running nodes below ``OLDEST_VERSION``.

@@ -136,6 +136,21 @@ def test_a_chart_becomes_a_rule_after_a_test_against_the_past(page, enter, admin
     expect(page).to_have_url(re.compile(r"#/logs\?.*since=5m"))
 
 
+def test_a_rule_for_a_fall_is_tested_created_and_edited(page, enter, admin):
+    enter(f"logs?topics={TOPIC}&q=Slow&tab=chart&stat=sum(ms)")
+    dialog = open_dialog(page, "Create an alert")
+    field(dialog, "Fire when").select_option(label="A value is below a threshold")
+    field(dialog, "Below").fill("250.5")
+    button(dialog, "Test against the past").click()
+    expect(dialog).to_contain_text("The lowest value was 0")
+    submit(dialog, "Create the rule")
+    expect(definition(page, "Condition")).to_have_text("sum(ms) below 250.5 ms in 5 min")
+    expect(field(open_dialog(page, "Edit"), "Below")).to_have_value("250.5")
+    rule = admin.describe_alert("shop-slow-sum-ms-low").rule
+    assert (rule.kind, rule.below) == ("below", 250.5)
+    admin.delete_alert(rule.name)
+
+
 def test_the_test_of_a_flapping_rule_suggests_delays_that_a_button_applies(
     page, enter, admin, secured
 ):

@@ -141,7 +141,7 @@ class _StallingWorld(World):
             return
         lines = self._values.lines
         timely = [line for line in lines if line.arrival_ms - line.time_ms <= LATE_MS]
-        replay = BacklogReplay(self.rule, backlog, STEP_MS)
+        replay = BacklogReplay(self.rule, backlog, backlog.times_ms, STEP_MS)
         with_backlog, without = ReplayOutcome(), ReplayOutcome()
         list(replay.run(_Values(self.rule, lines), with_backlog))
         list(replay.run(_Values(self.rule, timely), without))

@@ -89,6 +89,14 @@ test.each([
   expect(eventGroupText({ pattern })).toBe(text);
 });
 
+test.each([
+  ["", "Fewer than 1,000 lines in\u00a05\u00a0min"],
+  ["sum(total)", "sum(total) below 1,000 in\u00a05\u00a0min"],
+])("a rule for a fall names its side of the threshold: %s", (statistic, text) => {
+  const fields = { kind: AlertKind.BELOW, statistic, below: 1000, windowMs: 300_000n };
+  expect(conditionOf(create(AlertRuleSchema, fields))).toBe(text);
+});
+
 test("a large value keeps the digits that its double lacks", () => {
   expect(valueText(2 ** 53, "9007199254740993")).toBe("9,007,199,254,740,993");
   expect(valueText(2 ** 53 - 1)).toBe("9,007,199,254,740,991");

@@ -7,6 +7,7 @@ from millstream.v1 import alert_service_pb2 as pb
 
 Kind = Literal[
     "threshold",
+    "below",
     "silence",
     "new_pattern",
     "lag",
@@ -18,6 +19,7 @@ Kind = Literal[
 ]
 KINDS: dict["pb.AlertKind.ValueType", Kind] = {
     pb.ALERT_KIND_THRESHOLD: "threshold",
+    pb.ALERT_KIND_BELOW: "below",
     pb.ALERT_KIND_SILENCE: "silence",
     pb.ALERT_KIND_NEW_PATTERN: "new_pattern",
     pb.ALERT_KIND_LAG: "lag",
@@ -27,7 +29,9 @@ KINDS: dict["pb.AlertKind.ValueType", Kind] = {
     pb.ALERT_KIND_DEAD_LETTERS: "dead_letters",
     pb.ALERT_KIND_HEALTH: "health",
 }
-LINE_KINDS = frozenset({"threshold", "silence", "new_pattern"})
+LINE_KINDS = frozenset({"threshold", "below", "silence", "new_pattern"})
+#: A lack of lines can fire these, so they need to know that a window has all its lines.
+ABSENCE_KINDS = frozenset({"below", "silence"})
 #: These watch only consumer groups. The health check covers the same problems of queues.
 GROUP_KINDS = frozenset({"stuck", "retention"})
 CONSUMER_KINDS = GROUP_KINDS | {"lag", "backlog", "dead_letters"}

@@ -79,7 +79,7 @@ def test_values_that_would_expose_the_cluster_or_a_secret_are_rejected(values, m
         (f"{TOPIC},provisioning.topics[0].replicationFactor=4", "the number of brokers"),
         (f"{TOPIC},provisioning.topics[0].settings.retention.ms=1", "Escape the dots"),
         (f"{TOPIC},tls.enabled=true,auth.enabled=true,auth.superUsers={{User:a}}", "admin token"),
-        (RULE, "exactly one of above, silence, newPattern, lag"),
+        (RULE, "exactly one of above, below, silence, newPattern, lag"),
         (f"{RULE},{FIRST_RULE}.backlog=0,{FIRST_RULE}.watch=stuck", "exactly one of above"),
         (f"{FIRST_RULE}.name=a,{FIRST_RULE}.above=1", "needs topics"),
         ("provisioning.parsers[0].name=a", "exactly one of pattern, regex"),

@@ -124,7 +124,7 @@ async def unmute_alert(operation: Operation, name: str, revision: int) -> None:
 
 
 async def forget_alert_groups(operation: Operation, name: str, group: Mapping[str, str]) -> int:
-    """Make a silence rule forget the groups that have these values, and return their number."""
+    """Make a rule stop expecting the groups that have these values, and return their number."""
     response = await call_for(operation, methods.FORGET_GROUPS, name=name, group=group)
     return response.forgotten_total
 

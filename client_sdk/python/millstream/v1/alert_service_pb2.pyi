@@ -51,10 +51,14 @@ class _AlertKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AlertKind.V
     """`DescribeHealth` has a warning or a critical finding, except those about consumer groups. Each code fires separately for each node.
     The value is 1 for a warning, and 2 for a critical finding.
     """
+    ALERT_KIND_BELOW: _AlertKind.ValueType  # 10
+    """The count or statistic of the matching lines is less than `AlertRule.below`, in the complete window that ended a minute ago. Without
+    lines, a count or a sum is zero, also for a group that had lines before. It needs metadata version 18.
+    """
 
 class AlertKind(_AlertKind, metaclass=_AlertKindEnumTypeWrapper):
-    """The condition on which a rule fires. The first three kinds watch lines. HEALTH watches the cluster, and the others watch consumers, for
-    each group or queue and each of its topics separately.
+    """The condition on which a rule fires. THRESHOLD, BELOW, SILENCE and NEW_PATTERN watch lines. HEALTH watches the cluster, and the others
+    watch consumers, for each group or queue and each of its topics separately.
     """
 
 ALERT_KIND_UNSPECIFIED: AlertKind.ValueType  # 0
@@ -82,6 +86,10 @@ a topic with the setting `dead.letter.sources`. The value is their number since 
 ALERT_KIND_HEALTH: AlertKind.ValueType  # 9
 """`DescribeHealth` has a warning or a critical finding, except those about consumer groups. Each code fires separately for each node.
 The value is 1 for a warning, and 2 for a critical finding.
+"""
+ALERT_KIND_BELOW: AlertKind.ValueType  # 10
+"""The count or statistic of the matching lines is less than `AlertRule.below`, in the complete window that ended a minute ago. Without
+lines, a count or a sum is zero, also for a group that had lines before. It needs metadata version 18.
 """
 Global___AlertKind: _TypeAlias = AlertKind  # noqa: Y015
 
@@ -278,6 +286,8 @@ class AlertRule(_message.Message):
     FINDINGS_FIELD_NUMBER: _builtins.int
     IGNORED_FINDINGS_FIELD_NUMBER: _builtins.int
     EXACT_ABOVE_FIELD_NUMBER: _builtins.int
+    BELOW_FIELD_NUMBER: _builtins.int
+    EXACT_BELOW_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Up to 100 ASCII letters, digits, dots, underscores and hyphens. Unique in the cluster."""
     query: _builtins.str
@@ -291,10 +301,10 @@ class AlertRule(_message.Message):
     above: _builtins.float
     """Only for THRESHOLD and BACKLOG: the highest value at which the rule does not fire."""
     statistic: _builtins.str
-    """Only for THRESHOLD: a statistic such as `p95(duration_ms)`. Empty: the number of lines."""
+    """Only for THRESHOLD and BELOW: a statistic such as `p95(duration_ms)`. Empty: the number of lines."""
     baseline_ms: _builtins.int
-    """How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE with
-    `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and five minutes for SILENCE. Not for other rules.
+    """How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE and BELOW with
+    `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and otherwise five minutes. Not for other rules.
     """
     description: _builtins.str
     """A text for the people who are notified."""
@@ -308,13 +318,17 @@ class AlertRule(_message.Message):
     """The time between two reminders of a group that keeps firing, milliseconds; at least a minute. Zero: no reminders."""
     exact_above: _builtins.str
     """The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double."""
+    below: _builtins.float
+    """Only for BELOW: the lowest value at which the rule does not fire."""
+    exact_below: _builtins.str
+    """As `exact_above`, for `below`."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`. A rule on consumers without topics watches all topics. Not for HEALTH."""
 
     @_builtins.property
     def group_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Up to four fields. Each combination of their values fires and resolves separately. Only for THRESHOLD and SILENCE."""
+        """Up to four fields. Each combination of their values fires and resolves separately. Only for THRESHOLD, BELOW and SILENCE."""
 
     @_builtins.property
     def destinations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -358,10 +372,12 @@ class AlertRule(_message.Message):
         findings: _abc.Iterable[_builtins.str] | None = ...,
         ignored_findings: _abc.Iterable[_builtins.str] | None = ...,
         exact_above: _builtins.str = ...,
+        below: _builtins.float = ...,
+        exact_below: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["above", b"above", "baseline_ms", b"baseline_ms", "description", b"description", "destinations", b"destinations", "exact_above", b"exact_above", "findings", b"findings", "for_ms", b"for_ms", "group_by", b"group_by", "group_ids", b"group_ids", "ignored_findings", b"ignored_findings", "keep_firing_ms", b"keep_firing_ms", "kind", b"kind", "labels", b"labels", "name", b"name", "query", b"query", "remind_ms", b"remind_ms", "statistic", b"statistic", "topics", b"topics", "window_ms", b"window_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["above", b"above", "baseline_ms", b"baseline_ms", "below", b"below", "description", b"description", "destinations", b"destinations", "exact_above", b"exact_above", "exact_below", b"exact_below", "findings", b"findings", "for_ms", b"for_ms", "group_by", b"group_by", "group_ids", b"group_ids", "ignored_findings", b"ignored_findings", "keep_firing_ms", b"keep_firing_ms", "kind", b"kind", "labels", b"labels", "name", b"name", "query", b"query", "remind_ms", b"remind_ms", "statistic", b"statistic", "topics", b"topics", "window_ms", b"window_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -541,7 +557,7 @@ class AlertFiring(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     EXACT_VALUE_FIELD_NUMBER: _builtins.int
     value: _builtins.float
-    """The current count or statistic. In a test, it is the highest of the period."""
+    """The current count or statistic. In a test, it is the highest of the period, or the lowest for BELOW."""
     since_ms: _builtins.int
     """When the group began to fire, milliseconds since 1970 UTC."""
     until_ms: _builtins.int
@@ -1143,7 +1159,7 @@ class TestAlertRuleResponse(_message.Message):
     step_ms: _builtins.int
     """The time between two evaluations of the test, milliseconds."""
     peak_value: _builtins.float
-    """The highest count or statistic of any window, which helps to choose a threshold. Unset: there is none."""
+    """The highest count or statistic of any window, or the lowest for BELOW, which helps to choose a threshold. Unset: there is none."""
     exact_peak_value: _builtins.str
     """`peak_value` in plain decimal notation, if the double may lack some of its digits."""
     @_builtins.property

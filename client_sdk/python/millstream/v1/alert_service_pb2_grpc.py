@@ -127,7 +127,7 @@ class AlertServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ForgetAlertGroups(self, request, context):
-        """Makes a SILENCE rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
+        """Makes a SILENCE or BELOW rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
         as a change of the rule. Fails with UNKNOWN_RESOURCE if the rule expects no such group.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -48,7 +48,7 @@ class AlertServiceStub:
     MuteAlertRule: _grpc.UnaryUnaryMultiCallable[_alert_service_pb2.MuteAlertRuleRequest, _alert_service_pb2.MuteAlertRuleResponse]
     """Suppresses the notifications of a rule for a time, or ends that. A muted rule is still evaluated."""
     ForgetAlertGroups: _grpc.UnaryUnaryMultiCallable[_alert_service_pb2.ForgetAlertGroupsRequest, _alert_service_pb2.ForgetAlertGroupsResponse]
-    """Makes a SILENCE rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
+    """Makes a SILENCE or BELOW rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
     as a change of the rule. Fails with UNKNOWN_RESOURCE if the rule expects no such group.
     """
     ListAlerts: _grpc.UnaryUnaryMultiCallable[_alert_service_pb2.ListAlertsRequest, _alert_service_pb2.ListAlertsResponse]
@@ -86,7 +86,7 @@ class AlertServiceAsyncStub(AlertServiceStub):
     MuteAlertRule: _aio.UnaryUnaryMultiCallable[_alert_service_pb2.MuteAlertRuleRequest, _alert_service_pb2.MuteAlertRuleResponse]  # type: ignore[assignment]
     """Suppresses the notifications of a rule for a time, or ends that. A muted rule is still evaluated."""
     ForgetAlertGroups: _aio.UnaryUnaryMultiCallable[_alert_service_pb2.ForgetAlertGroupsRequest, _alert_service_pb2.ForgetAlertGroupsResponse]  # type: ignore[assignment]
-    """Makes a SILENCE rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
+    """Makes a SILENCE or BELOW rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
     as a change of the rule. Fails with UNKNOWN_RESOURCE if the rule expects no such group.
     """
     ListAlerts: _aio.UnaryUnaryMultiCallable[_alert_service_pb2.ListAlertsRequest, _alert_service_pb2.ListAlertsResponse]  # type: ignore[assignment]
@@ -145,7 +145,7 @@ class AlertServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _alert_service_pb2.ForgetAlertGroupsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_alert_service_pb2.ForgetAlertGroupsResponse, _abc.Awaitable[_alert_service_pb2.ForgetAlertGroupsResponse]]:
-        """Makes a SILENCE rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
+        """Makes a SILENCE or BELOW rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
         as a change of the rule. Fails with UNKNOWN_RESOURCE if the rule expects no such group.
         """
 

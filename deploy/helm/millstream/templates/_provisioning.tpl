@@ -118,9 +118,9 @@ Each header of the destination {{ $destination }} in provisioning.alerts needs e
     {{- end }}
   {{- end }}
   {{- range (.alerts).rules }}
-    {{- $onLines := compact (list (hasKey . "above") .silence .newPattern) }}
+    {{- $onLines := compact (list (hasKey . "above") (hasKey . "below") .silence .newPattern) }}
     {{- if ne 1 (len (concat $onLines (compact (list .lag (hasKey . "backlog") .retention .watch)))) }}
-The rule {{ .name }} in provisioning.alerts needs exactly one of above, silence, newPattern, lag, backlog, retention and watch.
+The rule {{ .name }} in provisioning.alerts needs exactly one of above, below, silence, newPattern, lag, backlog, retention and watch.
     {{- else if and $onLines (not .topics) }}
 The rule {{ .name }} in provisioning.alerts needs topics.
     {{- end }}

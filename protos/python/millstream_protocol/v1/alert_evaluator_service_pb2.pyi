@@ -155,7 +155,7 @@ class EvaluatedRule(_message.Message):
     awaits_field: _builtins.bool
     """True if the state is unknown only because no line has had a field of the rule yet, and nothing suggests a mistake."""
     has_untimely_lines: _builtins.bool
-    """True if the rule has recently matched lines of a wrong clock, or recent lines that were taken for an import."""
+    """True if the rule has recently matched lines of a wrong clock."""
     @_builtins.property
     def status(self) -> _alert_service_pb2.AlertStatus:
         """The state."""

@@ -123,16 +123,13 @@ class UntimelyRun(_message.Message):
     RANGE_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
     RUN_COUNT_FIELD_NUMBER: _builtins.int
-    HAS_TIMELY_LINE_FIELD_NUMBER: _builtins.int
     IS_STATED_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """The number of lines."""
     run_count: _builtins.int
     """The number of runs that arrived in the same seconds, before any of them were joined."""
-    has_timely_line: _builtins.bool
-    """One of the lines shares its batch with a timely line."""
     is_stated: _builtins.bool
-    """The lines are a sample. Their timestamps are timely, and the lags are those of their texts."""
+    """Only a leader of 0.7.0 sets this, for timely records whose texts have an older time. Such a run is ignored."""
     @_builtins.property
     def range(self) -> Global___ArrivalRange:
         """Their arrivals and lags."""
@@ -143,12 +140,11 @@ class UntimelyRun(_message.Message):
         range: Global___ArrivalRange | None = ...,
         count: _builtins.int = ...,
         run_count: _builtins.int = ...,
-        has_timely_line: _builtins.bool = ...,
         is_stated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["range", b"range"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "has_timely_line", b"has_timely_line", "is_stated", b"is_stated", "range", b"range", "run_count", b"run_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "is_stated", b"is_stated", "range", b"range", "run_count", b"run_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

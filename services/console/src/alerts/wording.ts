@@ -75,13 +75,17 @@ function plainCondition(rule: AlertRule): string {
   if (rule.kind === AlertKind.NEW_PATTERN) {
     return `A pattern that did not occur in the previous ${duration(rule.baselineMs)}`;
   }
-  const above = rule.exactAbove ? allDigits(rule.exactAbove) : EXACT.format(rule.above);
+  const isBelow = rule.kind === AlertKind.BELOW;
+  const value = isBelow ? rule.below : rule.above;
+  const exact = isBelow ? rule.exactBelow : rule.exactAbove;
+  const number = exact ? allDigits(exact) : EXACT.format(value);
   if (rule.statistic) {
     const unit = unitOf(rule.statistic);
-    const threshold = unit ? `${above} ${unit.symbol}` : above;
-    return `${statisticLabel(rule.statistic)} above ${threshold} in ${window}`;
+    const threshold = unit ? `${number} ${unit.symbol}` : number;
+    return `${statisticLabel(rule.statistic)} ${isBelow ? "below" : "above"} ${threshold} in ${window}`;
   }
-  return `More than ${above} ${rule.above === 1 ? "line" : "lines"} in ${window}`;
+  const lines = `${number} ${value === 1 ? "line" : "lines"}`;
+  return `${isBelow ? "Fewer" : "More"} than ${lines} in ${window}`;
 }
 
 export function groupText(group: Record<string, string>): string {

@@ -22,7 +22,6 @@ from msgspec.structs import replace
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState, Status, TransitionEvent
 from millstream_server.alerts.decisions.wording import EXAMPLES_MAX, overflow_message, summary
-from millstream_server.alerts.numbers import number_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX, Key
 
 #: This many groups of a rule notify within ``ANNOUNCING_MS``. The rest share one notification.
@@ -57,10 +56,10 @@ class Announcer:
     def fire(self, alerts: Collection[Alert], now_ms: int) -> None:
         """Report new alerts, the worst first."""
         state = self._state
-        for alert in _worst_first(alerts):
+        for alert in self._worst_first(alerts):
             if not self._try_to_announce(alert, now_ms) and now_ms >= state.rule.muted_until_ms:
                 others = [held for held in state.held if held.labels != alert.labels]
-                state.held = _worst_first([*others, copy(alert)])[:EXAMPLES_MAX]
+                state.held = self._worst_first([*others, copy(alert)])[:EXAMPLES_MAX]
             self._events.append(self.event(alert, "firing", now_ms))
 
     def resolve(self, alert: Alert, now_ms: int, reason: str = "") -> None:
@@ -75,7 +74,10 @@ class Announcer:
             due = [alert for alert in waiting if not self._is_reported(alert)]
             # The groups of an overflow wait until all of them fit, or they would page for hours.
             fits = state.overflow is None or len(due) <= self._allowance(now_ms)
-            for alert in (*filter(None, [state.failure]), *(_worst_first(due) if fits else ())):
+            for alert in (
+                *filter(None, [state.failure]),
+                *(self._worst_first(due) if fits else ()),
+            ):
                 if not alert.is_announced and self._try_to_announce(alert, now_ms):
                     self._events.append(self.event(alert, "firing", now_ms))
             if state.overflow is None or now_ms >= state.summarized_ms + SUMMARY_MS:
@@ -107,7 +109,7 @@ class Announcer:
         if state.overflow is not None and self._is_due(state.overflow, now_ms):
             waiting = [alert for alert in state.alerts.values() if not alert.is_announced]
             if waiting:
-                current = _overflow(rule, _worst_first(waiting), state.overflow.since_ms)
+                current = _overflow(rule, self._worst_first(waiting), state.overflow.since_ms)
                 state.overflow = replace(current, is_announced=True)
                 self._remind_of(state.overflow, now_ms)
 
@@ -142,6 +144,10 @@ class Announcer:
             destinations=rule.destinations if alert.is_announced else (),
         )
 
+    def _worst_first(self, alerts: Collection[Alert]) -> list[Alert]:
+        severity = self._state.rule.severity
+        return sorted(alerts, key=lambda alert: (severity(alert).copy_negate(), alert.labels))
+
     def _is_reported(self, alert: Alert) -> bool:
         """True if an overflow has taken the place of the alert's own notification for good."""
         return alert.is_summarized and self._state.rule.kind == "new_pattern"
@@ -162,7 +168,7 @@ class Announcer:
         waiting = [alert for alert in state.alerts.values() if not alert.is_announced]
         waiting += [alert for alert in state.held if alert.labels not in firing]
         old = [alert for alert in waiting if alert.is_summarized and not self._is_reported(alert)]
-        new = _worst_first([alert for alert in waiting if not alert.is_summarized])
+        new = self._worst_first([alert for alert in waiting if not alert.is_summarized])
         if not new:
             return
         state.summarized_ms = now_ms
@@ -178,7 +184,7 @@ class Announcer:
         for alert in new:
             alert.is_summarized = True
         if new:
-            state.overflow = _overflow(state.rule, new + _worst_first(old), now_ms)
+            state.overflow = _overflow(state.rule, new + self._worst_first(old), now_ms)
             self.fire([state.overflow], now_ms)
 
     def _notify_all(
@@ -231,7 +237,3 @@ def _overflow(rule: EvaluatedRule, alerts: list[Alert], now_ms: int) -> Alert:
 
 def _notified_ms(alert: Alert) -> int:
     return max(alert.since_ms, alert.announced_ms, alert.reminded_ms)
-
-
-def _worst_first(alerts: Collection[Alert]) -> list[Alert]:
-    return sorted(alerts, key=lambda alert: (number_of(alert).copy_negate(), alert.labels))

@@ -4,9 +4,12 @@ An agent delivers two hours of lines, with a burst of errors at 03:10. The rule'
 replays these hours twice, with the backlog and without it. If only the first replay fires at 03:10,
 no notification has reported that burst, so the rule fires now and names the time. The replays apply
 ``for_ms``, and they include the timely lines of other senders, as a live window would have.
+
+A backlog can span years. Only the periods in which it has lines that the rule matches are replayed,
+one at a time, so that the work follows the lines and the memory stays bounded.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -15,11 +18,14 @@ from millstream_server.alerts.decisions.condition import RuleValues
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
-from millstream_server.alerts.numbers import number_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.standing.arrivals.ranges import LATE_MS, ArrivalRange
-from millstream_server.search.standing.windows.model import Key
+from millstream_server.search.standing.windows.model import Key, QueryWindow
 
+#: The usual limit on the period of one replay.
+PERIOD_MS = 12 * 3_600_000
+# Each replay also reads the window and the baseline before it, so these lengthen its period.
+_LOOKBACKS_PER_PERIOD = 4
 _STEPS_PER_WINDOW = 12
 _WINDOWS_MAX = 10_000
 _FIRINGS_MAX = 20_000
@@ -52,19 +58,40 @@ def may_matter(backlog: ArrivalRange, live: RuleMachine) -> bool:
     """False if a backlog arrived before a rule began, or if the live windows have judged all of it,
     as they do after an outage of the cluster. Any line shows that its sender is not silent."""
     state = live.state
-    if state.rule.kind == "silence":
-        return True
+    if state.rule.expects_lines:  # Further lines cannot fire such a rule.
+        return state.rule.kind == "silence"
     is_judged = backlog.times_ms.start >= max(live.oldest_end_ms, state.floor_ms)
     return backlog.last_arrival_ms >= state.floor_ms and not is_judged
 
 
+def periods_to_replay(rule: EvaluatedRule, buckets: Iterable[QueryWindow]) -> list[range]:
+    """Return periods that have all lines of some time buckets. Both begin with the oldest."""
+    lookback_ms = rule.window_ms + rule.baseline_ms + rule.for_ms
+    length_ms_max = max(PERIOD_MS, _LOOKBACKS_PER_PERIOD * lookback_ms)
+    periods: list[range] = []
+    for bucket in buckets:
+        for group in bucket.groups.values():
+            is_near = periods and group.last_ms - periods[-1].start < length_ms_max
+            start_ms = periods.pop().start if is_near else group.first_ms
+            periods.append(range(start_ms, group.last_ms + 1))
+    return periods
+
+
+def keep_worst(rule: EvaluatedRule, alerts: dict[Key, Alert], new: Mapping[Key, Alert]) -> None:
+    """Add alerts, so that each group has its worst one. Of equal alerts, the first stays."""
+    for key, alert in new.items():
+        if key not in alerts or rule.severity(alert) > rule.severity(alerts[key]):
+            alerts[key] = alert
+
+
 class BacklogReplay:
-    """The windows of one rule that a backlog can change."""
+    """The windows of one rule that the lines of a backlog in one period can change."""
 
     def __init__(
         self,
         rule: EvaluatedRule,
         backlog: ArrivalRange,
+        times_ms: range,
         interval_ms: int,
         undecided: Iterable[Key] = (),
     ) -> None:
@@ -73,10 +100,10 @@ class BacklogReplay:
         self._backlog = backlog
         self._interval_ms = interval_ms
         self._keep_firing_ms = rule.keep_firing_ms
-        times_ms = backlog.times_ms
         # A new pattern is one whose first line follows the start.
-        start_ms = times_ms.start - 1 - (rule.for_ms if rule.kind == "threshold" else 0)
-        end_ms = min(times_ms.stop + rule.window_ms + rule.for_ms, backlog.last_arrival_ms)
+        start_ms = times_ms.start - 1 - rule.for_ms
+        reach_ms = rule.window_ms + rule.for_ms + rule.wait_ms
+        end_ms = min(times_ms.stop + reach_ms, backlog.last_arrival_ms)
         live_ms = rule.step_ms(interval_ms)
         wanted_ms = min((end_ms - start_ms) // _WINDOWS_MAX, rule.window_ms // _STEPS_PER_WINDOW)
         self.step_ms = max(1, wanted_ms // live_ms) * live_ms
@@ -102,7 +129,7 @@ class BacklogReplay:
                 firing = current.get(key)
                 if firing is not None:
                     firing.until_ms = end_ms
-                    if number_of(alert) > number_of(firing.alert):
+                    if self._rule.severity(alert) > self._rule.severity(firing.alert):
                         firing.alert = self._as_late(alert, end_ms)
                 elif len(outcome.firings) < _FIRINGS_MAX:
                     current[key] = PastFiring(key, end_ms, end_ms, self._as_late(alert, end_ms))
@@ -129,11 +156,8 @@ class BacklogReplay:
         alerts: dict[Key, Alert] = {}
         for firing in with_backlog.firings:
             is_known = any(self._is_same(firing, other) for other in known.get(firing.key, ()))
-            if is_known or self._is_live(firing, live):
-                continue
-            worst = alerts.setdefault(firing.key, firing.alert)
-            if number_of(firing.alert) > number_of(worst):
-                alerts[firing.key] = firing.alert
+            if not is_known and not self._is_live(firing, live):
+                keep_worst(self._rule, alerts, {firing.key: firing.alert})
         return alerts
 
     def _is_same(self, firing: PastFiring, other: PastFiring) -> bool:
@@ -166,7 +190,7 @@ class BacklogReplay:
             shifts=alert.shifts,
             exception=alert.exception,
             consequences=alert.consequences,
-            past_ms=end_ms,
+            past_ms=end_ms - self._rule.wait_ms,
             delay_ms=max(self._backlog.last_arrival_ms - end_ms, self._backlog.lag_min_ms),
         )
 

@@ -73,6 +73,10 @@ class RuleCondition(ABC):
         yield from ()
         return ()
 
+    def window(self, values: RuleValues, end_ms: int) -> QueryWindow:
+        """Return the window to judge at this time."""
+        return values.window(end_ms)
+
     def note_late_lines(self, keys: Iterable[Key], arrival_ms: int) -> None:  # noqa: B027
         """Take note of the groups of a backlog. Only silence depends on when lines arrive."""
 
@@ -125,11 +129,11 @@ def update_value(rule: EvaluatedRule, alert: Alert, window: QueryWindow, key: Ke
     alert.has_overlaps |= window.has_overlaps
     if group is not None:
         alert.count = group.count
-        alert.value = group.value
+        alert.value = rule.empty_value if group.value is None else group.value
         alert.shifts = alert.shifts.joined(group.shifts)
     else:
         alert.count = 0
-        alert.value = None if rule.statistic else 0
+        alert.value = rule.empty_value
 
 
 def update_samples(values: RuleValues, alert: Alert, window: QueryWindow, key: Key) -> None:

@@ -6,7 +6,8 @@ shows how often the rule would fire with each pair of delays. The shortest pair 
 calm as the calmest one is chosen, and the backtest verifies it with a second run.
 
 No suggestion may hide an *incident*: a period in which a sender is silent, that lasts a whole
-window, or whose value reaches twice the threshold. With ``--above 0``, every period is an incident.
+window, or whose value reaches twice the threshold, or half of it with ``--below``. With
+``--above 0``, every period is an incident.
 """
 
 from collections import Counter
@@ -19,6 +20,7 @@ from msgspec.structs import replace
 from millstream.shared.units.formats import format_duration
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import RuleState
+from millstream_server.alerts.decisions.wording import side_of
 from millstream_server.search.standing.windows.model import Key
 
 # A rule flaps if this many of its firings, and this share, closely follow a resolution of their
@@ -47,6 +49,7 @@ class _ConditionPeriod(Struct):
     key: Key
     first_end_ms: int
     last_end_ms: int
+    #: The highest ``EvaluatedRule.severity``.
     peak: float
     #: True if the group's alert was firing at some time in the period.
     is_reported: bool = False
@@ -96,9 +99,11 @@ class FlapDetector:
             "repeatedly of one problem."
         )
         share = max(self._holding_counts.values()) / self._window_count
-        if self._rule.kind == "threshold" and share > _USUAL_SHARE:
+        if self._rule.kind in ("threshold", "below") and share > _USUAL_SHARE:
+            change = "lowering" if self._rule.kind == "below" else "raising"
             text += (
-                f" The value was above the threshold {share:.0%} of the time; consider raising it."
+                f" The value was {side_of(self._rule)} the threshold {share:.0%} of the time; "
+                f"consider {change} it."
             )
         return text
 
@@ -134,7 +139,7 @@ class FlapDetector:
             if self._is_incident(period) and not period.is_reported:
                 self._missed.add((key, period.first_end_ms))
         for key, alert in active.items():
-            value = alert.value or 0
+            value = float(self._rule.severity(alert))
             if key not in self._open:
                 self._open[key] = _ConditionPeriod(key, end_ms, end_ms, value)
                 if len(self._periods) < _COMPARED_MAX:
@@ -148,7 +153,9 @@ class FlapDetector:
     def _is_incident(self, period: _ConditionPeriod) -> bool:
         rule = self._rule
         is_long = period.last_end_ms - period.first_end_ms + self._step_ms >= rule.window_ms
-        return rule.kind == "silence" or is_long or period.peak >= _INCIDENT_FACTOR * rule.above
+        is_below = rule.kind == "below"
+        severe = -rule.below / _INCIDENT_FACTOR if is_below else _INCIDENT_FACTOR * rule.above
+        return rule.kind == "silence" or is_long or period.peak >= severe
 
     def _candidates(self) -> Iterator[EvaluatedRule]:
         """Yield the rule with longer delays. Every incident that it reports outlasts their
@@ -160,7 +167,7 @@ class FlapDetector:
             if period.is_reported and self._is_incident(period)
         )
         for_ms_max = min((rule.window_ms // 2, *lengths_ms))
-        if rule.kind == "silence" or rule.above <= 0:
+        if rule.kind == "silence" or rule.threshold <= 0:
             for_ms_max = 0
         keep_ms_max = _KEEP_FIRING_WINDOWS_MAX * self._close_ms
         for for_ms, keep_firing_ms in product(

@@ -26,8 +26,8 @@ def line_period(rule: EvaluatedRule, alert: Alert, now_ms: int, *, is_open: bool
         return LinePeriod(0, 0)
     shifts = alert.shifts
     first_end_ms = alert.last_line_ms or (alert.past_ms or alert.since_ms) - rule.for_ms
-    since_ms = first_end_ms - rule.window_ms - shifts.later_ms
-    if rule.kind == "silence" and not alert.samples:
+    since_ms = first_end_ms - rule.wait_ms - rule.window_ms - shifts.later_ms
+    if rule.fires_on_absence and not alert.samples:
         since_ms -= BEFORE_SILENCE_MS
     until_ms = now_ms + shifts.earlier_ms + (rule.window_ms if is_open else 0)
     # The console ends a period without an end at the present, which a fast clock is ahead of.

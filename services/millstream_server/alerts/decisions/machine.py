@@ -13,7 +13,6 @@ notifies like any other alert. After an interruption, up to an hour of windows i
 A rule on consumers or health has no lines to replay. ``observe`` judges each reading as one window.
 """
 
-import sys
 from collections.abc import (
     Callable,
     Collection,
@@ -32,6 +31,7 @@ from msgspec.structs import replace
 from millstream.shared.units.formats import format_duration
 from millstream_metadata.clock.timeline import went_back
 from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
+from millstream_server.alerts.decisions.below import BelowCondition
 from millstream_server.alerts.decisions.condition import (
     RuleCondition,
     RuleValues,
@@ -40,6 +40,7 @@ from millstream_server.alerts.decisions.condition import (
     update_samples,
 )
 from millstream_server.alerts.decisions.delays import AlertDelays
+from millstream_server.alerts.decisions.expected_groups import ExpectingCondition
 from millstream_server.alerts.decisions.failed_requests import traces_query
 from millstream_server.alerts.decisions.former_keys import MergedGroups
 from millstream_server.alerts.decisions.group_names import distinguish
@@ -70,6 +71,7 @@ FAILOVER_MS = 10_000
 
 _CONDITIONS: dict[str, type[RuleCondition]] = {
     "threshold": ThresholdCondition,
+    "below": BelowCondition,
     "silence": SilenceCondition,
     "new_pattern": NewPatternCondition,
 }
@@ -81,7 +83,7 @@ _PATIENCE_MS = {
     "unavailable": 30_000,
     "no_topic": 30_000,
     "unobserved": 300_000,  # Longer than a failover, or the restart of a coordinator.
-    "no_field": sys.maxsize,  # The rule is unknown instead.
+    "no_field": 30_000,  # Meanwhile, a search may still find the field in the stored lines.
 }
 _TOO_MANY = WindowGap("cut", "it has too many groups to track; narrow its query or its fields")
 
@@ -135,6 +137,8 @@ class RuleMachine:
         self.window_gaps: Sequence[WindowGap] = ()
         self._gap_since_ms = 0
         self._lost_topic: WindowGap | None = None
+        #: The fields that seem to have disappeared with a parser.
+        self.lost_fields: list[str] = []
         self._lost_field: WindowGap | None = None
         self._rejection: WindowGap | None = None
 
@@ -183,9 +187,9 @@ class RuleMachine:
             self.announcer.resolve(alert, now_ms, reason)
 
     def forget_groups(self, values: Mapping[str, str], now_ms: int) -> int:
-        """Make a silence rule forget the groups that have these values, and resolve their alerts.
+        """Make a rule stop expecting the groups that have these values, and resolve their alerts.
         Return the number of these groups."""
-        assert isinstance(self._condition, SilenceCondition)
+        assert isinstance(self._condition, ExpectingCondition)
         state = self.state
         keys = self._condition.forget(values, now_ms)
         for key in keys:
@@ -205,32 +209,35 @@ class RuleMachine:
 
     def check_fields(self, supplied: Set[str], unseen: Set[str], parsers_checksum: int) -> None:
         """Take note of the rule's fields that parsers supply, and of those that no line has. If a
-        field has disappeared with its parser, the lack of values must not resolve an alert.
+        field has disappeared with its parser, the rule fails, and resolves no alert.
 
-        A changed parser may also keep a field, but stop matching the lines. Only an open alert
-        shows that this has happened, because the lines of a quiet rule need not have the field."""
+        A changed parser may also keep a field, but stop matching the lines. That shows only if a
+        line has had the field before, because the lines of a quiet rule need not have it."""
         state = self.state
-        may_not_match = bool(state.alerts) and parsers_checksum != state.parsers_checksum
-        lost = [
+        is_changed = parsers_checksum != state.parsers_checksum
+        had = state.parser_fields if state.alerts else state.seen_fields
+        self.lost_fields = lost = [
             name
             for name in state.parser_fields
-            if name in unseen and (may_not_match or name not in supplied)
+            if name in unseen and (name not in supplied or (is_changed and name in had))
         ]
-        fields = tuple(sorted({*supplied, *lost}))
-        checksum = state.parsers_checksum if lost else parsers_checksum
-        self.has_changed |= (fields, checksum) != (state.parser_fields, state.parsers_checksum)
-        state.parser_fields = fields
-        state.parsers_checksum = checksum
+        before = state.parser_fields, state.seen_fields, state.parsers_checksum
+        state.parser_fields = tuple(sorted({*supplied, *lost}))
+        state.seen_fields = tuple(
+            name for name in state.parser_fields if name in state.seen_fields or name not in unseen
+        )
+        if not lost:
+            state.parsers_checksum = parsers_checksum
+        self.has_changed |= before != (
+            state.parser_fields,
+            state.seen_fields,
+            state.parsers_checksum,
+        )
         message = (
             f"no parser supplies {listed_as_code(lost)} any longer; restore the parser, or change "
             "the rule"
         )
         self._lost_field = WindowGap("no_field", message) if lost else None
-
-    @property
-    def lacks_field(self) -> bool:
-        """True if the only gap is a field that has disappeared with its parser."""
-        return self.gap is not None and self.gap.kind == "no_field"
 
     def note_rejection(self, reason: str, now_ms: int) -> None:
         """Take note of why a partition rejects lines, if it does. Senders are retrying them."""
@@ -247,7 +254,7 @@ class RuleMachine:
             self._rewind(now_ms)
         behind_ms = now_ms - state.evaluated_ms
         is_late = behind_ms > 2 * self._interval_ms + FAILOVER_MS
-        if state.rule.kind != "silence" and self.has_decided:
+        if not state.rule.fires_on_absence and self.has_decided:
             # A rule that is merely slow must not get more windows to reconsider.
             is_late &= self.gap is not None and self.gap.kind == "unavailable"
         if is_late or state.evaluated_ms < up_since_ms:
@@ -384,12 +391,12 @@ class RuleMachine:
         """Older windows load last. They must not expire before their late lines are judged."""
         state = self.state
         gaps = (gap for window in earlier if window.end_ms > state.floor_ms for gap in window.gaps)
-        if state.rule.kind != "silence" and self._must_wait(list(gaps)):
+        if not state.rule.fires_on_absence and self._must_wait(list(gaps)):
             note_outage(state, state.evaluated_ms, now_ms)
             self.has_changed = True
 
     def _remind(self, values: RuleValues, end_ms: int) -> None:
-        newest_window = cache(partial(values.window, end_ms))
+        newest_window = cache(partial(self._condition.window, values, end_ms))
 
         def refresh(key: Key, alert: Alert) -> None:
             update_samples(values, alert, newest_window(), key)
@@ -399,10 +406,10 @@ class RuleMachine:
     def _note_gap(self, gap: WindowGap | None, now_ms: int) -> None:
         """Conclude a tick. A gap that lasts is a failure, which notifies like any other alert."""
         state = self.state
-        if self.gap is None or self.lacks_field:
+        if self.gap is None:
             self._gap_since_ms = now_ms
         self.gap = gap
-        if (gap is None or self.lacks_field) and state.failure is not None:
+        if gap is None and state.failure is not None:
             self.announcer.resolve(state.failure, now_ms)
             state.failure = None
             state.quiet_since_ms = now_ms
@@ -417,7 +424,7 @@ class RuleMachine:
         self, values: RuleValues, end_ms: int, gaps: Sequence[WindowGap]
     ) -> Iterator[None]:
         """Let the lines that are available fire, while older windows wait for the other lines."""
-        if self.state.rule.kind == "silence" or any(gap.kind == "loading" for gap in gaps):
+        if self.state.rule.fires_on_absence or any(gap.kind == "loading" for gap in gaps):
             return
         earlier = yield from self._windows(values, self._aligned(end_ms - LATE_MS), end_ms)
         self._decide(values, replace(values.window(end_ms), gaps=tuple(gaps)), earlier)
@@ -459,7 +466,7 @@ class RuleMachine:
         return windows
 
     def _window(self, values: RuleValues, end_ms: int) -> QueryWindow:
-        window = values.window(end_ms)
+        window = self._condition.window(values, end_ms)
         own = [gap for gap in (self._lost_topic, self._lost_field, self._rejection) if gap]
         return replace(window, gaps=(*own, *window.gaps)) if own else window
 

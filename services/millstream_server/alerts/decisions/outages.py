@@ -18,6 +18,11 @@ def note_outage(state: RuleState, start_ms: int, end_ms: int) -> None:
     state.outages = [*state.outages, (start_ms, end_ms)][-_OUTAGES_MAX:]
 
 
+def recovered_ms(state: RuleState, end_ms: int) -> int:
+    """Return the end of the last outage that began before a time, or else when the rule began."""
+    return max((state.floor_ms, *(end for start, end in state.outages if start < end_ms)))
+
+
 def oldest_timely_ms(state: RuleState) -> int:
     """Return the oldest timestamp with which a newly arrived line still counts."""
     oldest_ms = state.evaluated_ms - LATE_MS

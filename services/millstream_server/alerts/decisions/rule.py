@@ -8,13 +8,15 @@ from msgspec import Struct
 from millstream_metadata.exact_case import ANY_CASE
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
-from millstream_server.alerts.kinds import KINDS, LINE_KINDS, Kind, RuleSelection
-from millstream_server.alerts.numbers import Measured, exact_number
+from millstream_server.alerts.kinds import ABSENCE_KINDS, KINDS, LINE_KINDS, Kind, RuleSelection
+from millstream_server.alerts.numbers import Measured, exact_number, number_of
 from millstream_server.search.language.parser import quote_positions
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import StandingQuery
 
 _SHORT_STEP_MS = 1000
+# The count, and the statistics that are zero without lines.
+_TOTALS = ("", "sum", "distinct", "occurrences")
 
 
 class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -45,17 +47,61 @@ class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ignored_findings: tuple[str, ...] = ()
     names_positions: bool = False
     exact_above: str = ""
+    below: float = 0.0
+    exact_below: str = ""
 
     @property
     def threshold(self) -> Decimal:
-        """``above`` with all its digits."""
+        """``above`` or ``below`` with all its digits."""
+        if self.kind == "below":
+            return exact_number(self.below, self.exact_below)
         return exact_number(self.above, self.exact_above)
 
-    def is_exceeded_by(self, group: Measured) -> bool:
-        """Return True if a value is above the threshold. Only equal doubles need their digits."""
-        if group.value != self.above:
-            return group.value is not None and group.value > self.above
-        return exact_number(self.above, group.exact_value) > self.threshold
+    def is_crossed_by(self, group: Measured) -> bool:
+        """Return True if a value is beyond the threshold. Only equal doubles need their digits."""
+        if group.value is None:
+            return False
+        is_below = self.kind == "below"
+        if group.value == (self.below if is_below else self.above):
+            return self.is_beyond(number_of(group))
+        return group.value < self.below if is_below else group.value > self.above
+
+    def is_beyond(self, number: Decimal) -> bool:
+        """Return True if a number is on the side of the threshold on which the rule fires."""
+        return number < self.threshold if self.kind == "below" else number > self.threshold
+
+    def severity(self, measured: Measured) -> Decimal:
+        """Return a number that is highest for the worst value."""
+        number = number_of(measured)
+        return number.copy_negate() if self.kind == "below" else number
+
+    @property
+    def function(self) -> str:
+        """The function of the statistic, such as ``sum``. Empty for the count."""
+        return self.statistic.partition("(")[0].strip().lower()
+
+    @property
+    def empty_value(self) -> float | None:
+        """The value of a group that has no lines, or no values for the statistic."""
+        is_zero = self.function in _TOTALS if self.kind == "below" else not self.statistic
+        return 0 if is_zero else None
+
+    @property
+    def fires_on_absence(self) -> bool:
+        """True if a lack of lines can fire the rule, so that it judges only complete windows."""
+        return self.kind in ABSENCE_KINDS
+
+    @property
+    def expects_lines(self) -> bool:
+        """True if a window without lines fires the rule."""
+        if self.kind == "below":
+            return self.empty_value == 0 and self.below > 0
+        return self.kind == "silence"
+
+    @property
+    def wait_ms(self) -> int:
+        """How long after its end the rule first judges a window."""
+        return LATE_MS if self.kind == "below" else 0
 
     @property
     def search_query(self) -> str:
@@ -120,6 +166,8 @@ def rule_of(record: AlertRuleRecord) -> EvaluatedRule:
         query=rule.query,
         above=rule.above,
         exact_above=rule.exact_above,
+        below=rule.below,
+        exact_below=rule.exact_below,
         statistic=rule.statistic,
         group_by=tuple(rule.group_by),
         baseline_ms=rule.baseline_ms,

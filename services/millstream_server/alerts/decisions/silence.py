@@ -1,21 +1,16 @@
 """Fires while no line of an expected group arrives.
 
-With ``--silence --by service``, a service is expected once it has logged a recent line; imported
-lines do not count. It fires if a complete window has none of its lines, and resolves with its next
-line. Time in which the cluster could not receive lines is not counted as silence. A group that a
-user has made the rule forget is expected again only if it logs after that.
+With ``--silence --by service``, an expected service fires if a complete window has none of its
+lines, and resolves with its next line. Time in which the cluster could not receive lines is not
+counted as silence.
 """
 
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from millstream_server.alerts.decisions.condition import (
-    RuleCondition,
-    RuleValues,
-    WindowVerdict,
-    fitting,
-)
-from millstream_server.alerts.decisions.outages import oldest_timely_ms
+from millstream_server.alerts.decisions.condition import RuleValues, WindowVerdict
+from millstream_server.alerts.decisions.expected_groups import ExpectingCondition
+from millstream_server.alerts.decisions.outages import recovered_ms
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.standing.windows.model import (
@@ -24,7 +19,6 @@ from millstream_server.search.standing.windows.model import (
     LineRef,
     QueryWindow,
     TimeShifts,
-    WindowGap,
 )
 
 
@@ -36,30 +30,12 @@ class _LastLine(NamedTuple):
     shifts: TimeShifts = NO_SHIFTS
 
 
-class SilenceCondition(RuleCondition):
-    """Watches the expected groups. They never expire, because that would resolve alerts."""
+class SilenceCondition(ExpectingCondition):
+    """Watches the last line of each expected group."""
 
     def __init__(self, state: RuleState, step_ms: int) -> None:
         super().__init__(state, step_ms)
         self._last: dict[Key, _LastLine] = {}
-        self._is_first = True
-
-    def prepare(
-        self, values: RuleValues, end_ms: int
-    ) -> Generator[None, None, tuple[WindowGap, ...]]:
-        """Expect the groups that logged just before the rule was created."""
-        state = self._state
-        if state.expected is None and not state.rule.group_by:
-            state.expected = {(): ()}
-        elif state.expected is None:
-            baseline = values.lookback(end_ms)
-            if not baseline.is_complete:
-                return baseline.gaps
-            groups = baseline.groups.items()
-            labels = {key: group.labels for key, group in groups if any(group.labels)}
-            state.expected = fitting({}, labels)
-            yield
-        return ()
 
     def note_late_lines(self, keys: Iterable[Key], arrival_ms: int) -> None:
         """A group whose lines arrive is not silent, whatever their timestamps are."""
@@ -69,19 +45,10 @@ class SilenceCondition(RuleCondition):
 
     def forget(self, values: Mapping[str, str], now_ms: int) -> list[Key]:
         """Stop expecting the groups that have these values, and return their keys."""
-        state = self._state
-        expected = state.expected or {}
-        alerts = state.alerts | state.pending
-        keys = []
-        for key, labels in list(expected.items()):
-            # Users see the labels of an alert, which ``distinguish`` may have changed.
-            shown = alerts[key].labels if key in alerts else labels
-            if values.items() <= dict(zip(state.rule.group_by, shown, strict=True)).items():
-                keys.append(key)
-                del expected[key]
-                self._last.pop(key, None)
-                state.delayed.discard(key)
-                state.covered_ms[key] = now_ms
+        keys = super().forget(values, now_ms)
+        for key in keys:
+            self._last.pop(key, None)
+            self._state.delayed.discard(key)
         return keys
 
     def judge(
@@ -126,28 +93,6 @@ class SilenceCondition(RuleCondition):
         self._is_first = False
         return verdict
 
-    def _expect(
-        self,
-        expected: dict[Key, tuple[str, ...]],
-        windows: Sequence[QueryWindow],
-        verdict: WindowVerdict,
-    ) -> None:
-        """Add the groups that log now. Older lines come from an import, and lines without the
-        fields belong to no sender. A forgotten group needs a line after it was forgotten."""
-        fresh_ms = oldest_timely_ms(self._state) - self._step_ms
-        covered_ms = self._state.covered_ms
-        new = {
-            key: window.groups[key].labels
-            for window in windows
-            for key in sorted(window.groups.keys() - expected.keys())
-            if window.groups[key].last_ms >= max(fresh_ms, covered_ms.get(key, fresh_ms))
-            and any(window.groups[key].labels)
-        }
-        added = fitting(expected, new)
-        expected.update(added)
-        verdict.has_changed |= bool(added)
-        verdict.has_too_many_groups = len(added) < len(new)
-
     def _last_line(self, values: RuleValues, windows: Sequence[QueryWindow], key: Key) -> _LastLine:
         unseen_ms = windows[-1].start_ms - 1
         known = self._last.get(key) or _LastLine(unseen_ms, unseen_ms)
@@ -182,5 +127,4 @@ class SilenceCondition(RuleCondition):
     def _is_ready(self, end_ms: int) -> bool:
         """Senders need time to connect to a new cluster, and to reconnect after an outage."""
         state = self._state
-        recoveries_ms = (end for start, end in state.outages if start < end_ms)
-        return end_ms >= max((state.floor_ms, *recoveries_ms)) + min(state.rule.window_ms, LATE_MS)
+        return end_ms >= recovered_ms(state, end_ms) + min(state.rule.window_ms, LATE_MS)

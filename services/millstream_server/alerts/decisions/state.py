@@ -122,7 +122,8 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     summarized_ms: int = 0
     #: The worst groups that the limit has held back since then, even if they have resolved.
     held: list[Alert] = []
-    #: For silence: the labels of the groups that must have lines. None until the baseline is read.
+    #: The labels of the groups that must have lines. None until the baseline is read, and if the
+    #: rule expects no lines.
     expected: dict[Key, tuple[str, ...]] | None = None
     #: For silence: the groups whose last line arrived more than half a window late.
     delayed: set[Key] = set()
@@ -136,7 +137,9 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     has_matched: bool = False
     #: The rule's fields that a parser supplies, or supplied until they disappeared from the lines.
     parser_fields: tuple[str, ...] = ()
-    #: Identifies the parsers with which none of those fields was lost.
+    #: Those of them that a line has had.
+    seen_fields: tuple[str, ...] = ()
+    #: Identifies the parsers that supplied those fields, while none was lost.
     parsers_checksum: int = 0
     #: The fields that the rule has warned about, and that no line has had since.
     missing_fields: tuple[str, ...] = ()

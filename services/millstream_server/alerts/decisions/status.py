@@ -9,7 +9,6 @@ from millstream_server.alerts.decisions.machine import RuleMachine
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import query_of, shown_group
-from millstream_server.alerts.numbers import number_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.terms.templates import condition_for_id
 
@@ -67,7 +66,7 @@ def status_of(
         status.state = pb.ALERT_STATE_FAILING
         status.since_ms = state.failure.since_ms
         status.error = state.failure.message
-    elif alerts and not machine.lacks_field:
+    elif alerts:
         status.state = pb.ALERT_STATE_FIRING
         status.since_ms = min(alert.since_ms for alert in alerts)
     elif machine.gap is not None or not machine.has_decided:
@@ -83,5 +82,5 @@ def status_of(
 
 
 def _worst(machine: RuleMachine, alerts: Iterable[Alert], count_max: int) -> list[pb.AlertFiring]:
-    worst = nlargest(count_max, alerts, key=number_of)
+    worst = nlargest(count_max, alerts, key=machine.state.rule.severity)
     return [firing_of(machine, alert) for alert in worst]

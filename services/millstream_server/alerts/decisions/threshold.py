@@ -36,7 +36,7 @@ class ThresholdCondition(RuleCondition):
     ) -> WindowVerdict:
         """Fire the groups above the threshold, and resolve the others in a complete window."""
         state = self._state
-        verdict = WindowVerdict(value=None if state.rule.statistic else 0)
+        verdict = WindowVerdict(value=state.rule.empty_value)
         if worst := highest([each for each in window.groups.values() if each.value is not None]):
             verdict.value, verdict.exact_value = worst.value, worst.exact_value
         windows = (*earlier, window)
@@ -135,14 +135,14 @@ class ThresholdCondition(RuleCondition):
 
     def _exceeding(self, window: QueryWindow) -> Iterator[Key]:
         state = self._state
-        is_reliable = window.is_complete or state.rule.statistic.partition("(")[0] in _MONOTONIC
+        is_reliable = window.is_complete or state.rule.function in _MONOTONIC
         if is_reliable and window.end_ms > state.floor_ms:
             yield from (key for key in window.groups if self._is_above(window, key))
 
     def _is_above(self, window: QueryWindow, key: Key) -> bool:
         """Return True if a group exceeds the threshold, and no alert has covered the window."""
         group = window.groups[key]
-        if not self._state.rule.is_exceeded_by(group):
+        if not self._state.rule.is_crossed_by(group):
             return False
         return window.end_ms > self._state.covered_ms.get(key, 0)
 

@@ -54,7 +54,14 @@ def _transition(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
     if alert.value is None:
         return f"{rule.statistic} has no value in {window}"
     value = f"{rule.statistic} is {_value(rule, alert)} in {window}" if rule.statistic else lines
-    return f"{value}, {'above' if is_firing else 'no longer above'} {plain(rule.threshold, ',')}"
+    return (
+        f"{value}, {'' if is_firing else 'no longer '}{side_of(rule)} {plain(rule.threshold, ',')}"
+    )
+
+
+def side_of(rule: EvaluatedRule) -> str:
+    """Return the word for the side of its threshold on which a rule fires."""
+    return "below" if rule.kind == "below" else "above"
 
 
 def clock_error(lag_ms: int) -> str:
@@ -111,5 +118,5 @@ def _value(rule: EvaluatedRule, alert: Alert) -> str:
     """Round a value, unless that would move it to the other side of the threshold."""
     number = number_of(alert)
     rounded = f"{number:,.0f}" if abs(number) >= 100_000 else f"{float(number):,.6g}"
-    is_above = Decimal(rounded.replace(",", "")) > rule.threshold
-    return rounded if is_above == (number > rule.threshold) else plain(number, ",")
+    is_beyond = rule.is_beyond(Decimal(rounded.replace(",", "")))
+    return rounded if is_beyond == rule.is_beyond(number) else plain(number, ",")

@@ -5,13 +5,20 @@ in the backlog at all. No live window waits for these reads.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 import structlog
 from msgspec.structs import replace
 
-from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome, may_matter
+from millstream_server.alerts.decisions.backlogs import (
+    BacklogReplay,
+    ReplayOutcome,
+    keep_worst,
+    may_matter,
+    periods_to_replay,
+)
+from millstream_server.alerts.decisions.condition import fitting
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.matching_lines import LineSearch, matching_lines
@@ -20,7 +27,7 @@ from millstream_server.runtime.rpc.access import Access
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange, LineSelection
 from millstream_server.search.standing.arrivals.topic import TopicArrivals
 from millstream_server.search.standing.service import StandingQueries
-from millstream_server.search.standing.windows.model import Key
+from millstream_server.search.standing.windows.model import Key, QueryWindow
 
 _log = structlog.get_logger()
 _SLICE_S = 0.002
@@ -44,6 +51,8 @@ class _AffectedRule(NamedTuple):
     access: Access
     #: For silence: the groups that have lines in the backlog.
     keys: Collection[Key]
+    #: The time buckets in which the backlog has matching lines.
+    buckets: Sequence[QueryWindow]
 
 
 class _UnavailableError(Exception):
@@ -51,7 +60,7 @@ class _UnavailableError(Exception):
 
 
 class BacklogJudge:
-    """Judges one backlog at a time. Meanwhile, further late lines join those that wait."""
+    """Reads for one replay at a time. Backlogs take turns, so a huge one delays no other."""
 
     def __init__(
         self,
@@ -64,38 +73,48 @@ class BacklogJudge:
         self._queries = queries
         self._runners = runners
         self._on_events = on_events
+        self._reading = asyncio.Lock()
 
     async def run(self) -> None:
         """Judge the backlogs that become due, until the task is cancelled."""
-        backlogs: list[_Backlog] = []
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                await self._pause()
+                for topic_id, lines in self._queries.take_backlogs():
+                    if topic := self._queries.arrivals(topic_id):
+                        backlog = _Backlog(topic_id, topic, lines)
+                        tasks.create_task(self._settle(backlog), name="alert-backlog")
+
+    async def _pause(self) -> None:
+        await asyncio.sleep(self._context.config.interval_ms / 2000)
+
+    async def _settle(self, backlog: _Backlog) -> None:
         while True:
-            await asyncio.sleep(self._context.config.interval_ms / 2000)
-            for topic_id, lines in self._queries.take_backlogs():
-                if topic := self._queries.arrivals(topic_id):
-                    backlogs.append(_Backlog(topic_id, topic, lines))
-            for backlog in list(backlogs):
-                try:
-                    await self._judge(backlog)
-                except _UnavailableError:
-                    continue
-                except Exception:  # noqa: BLE001 - a backlog must not stop the live windows
-                    _log.exception("cannot judge late lines", topic=backlog.topic.name)
-                # The alerts and this note share one write, so a failover cannot fire them again.
-                backlog.topic.note_judged(backlog.lines)
-                backlogs.remove(backlog)
-                self._on_events()
+            try:
+                await self._judge(backlog)
+            except _UnavailableError:
+                await self._pause()
+                continue
+            except Exception:  # noqa: BLE001 - a backlog must not stop the live windows
+                _log.exception("cannot judge late lines", topic=backlog.topic.name)
+            break
+        # The alerts and this note share one write, so a failover cannot fire them again.
+        backlog.topic.note_judged(backlog.lines)
+        self._on_events()
 
     async def _judge(self, backlog: _Backlog) -> None:
         found = []
         arrival_ms = backlog.lines.last_arrival_ms
-        for runner, access, keys in await self._affected(backlog):
+        async with self._reading:
+            affected = await self._affected(backlog)
+        for runner, access, keys, buckets in affected:
             state = runner.machine.state
             if state.rule.kind == "silence":
                 runner.machine.note_late_lines(keys, arrival_ms)
             else:
                 # The live alerts that the backlog has fired may resolve during the replays.
                 live = replace(state, alerts={**state.alerts})
-                found.append((live.rule, *await self._missed(live, access, backlog)))
+                found.append((live.rule, *await self._missed(live, access, backlog, buckets)))
         now_ms = self._context.clock.wall_ms()
         for rule, alerts, outcome in found:
             current = self._runners.get(rule.rule_id)
@@ -105,16 +124,32 @@ class BacklogJudge:
                 current.machine.note_consequences(outcome.consequences)
 
     async def _missed(
-        self, live: RuleState, access: Access, backlog: _Backlog
+        self, live: RuleState, access: Access, backlog: _Backlog, buckets: Sequence[QueryWindow]
     ) -> tuple[dict[Key, Alert], ReplayOutcome]:
-        """Return the alerts that a rule has missed, and its replay with the backlog."""
+        """Return the alerts that a rule has missed, and the sum of its replays with the backlog."""
+        rule = live.rule
         interval_ms = self._context.config.interval_ms
-        replay = BacklogReplay(live.rule, backlog.lines, interval_ms, live.undecided)
-        with_backlog = await self._replay(replay, access, backlog, is_included=True)
-        if not replay.missed(with_backlog, ReplayOutcome(), live):
-            return {}, with_backlog
-        without = await self._replay(replay, access, backlog, is_included=False)
-        return replay.missed(with_backlog, without, live), with_backlog
+        alerts: dict[Key, Alert] = {}
+        total = ReplayOutcome()
+        for number, times_ms in enumerate(reversed(periods_to_replay(rule, buckets))):
+            replay = BacklogReplay(rule, backlog.lines, times_ms, interval_ms, live.undecided)
+            async with self._reading:
+                outcome = await self._replay(replay, access, backlog, is_included=True)
+                missed = replay.missed(outcome, ReplayOutcome(), live)
+                if missed:
+                    without = await self._replay(replay, access, backlog, is_included=False)
+                    missed = replay.missed(outcome, without, live)
+            keep_worst(rule, alerts, missed)
+            alerts = fitting({}, alerts)
+            total.signatures |= {
+                key: each for key, each in outcome.signatures.items() if key in alerts
+            }
+            if not number:  # Only the newest period can reach the live windows.
+                total.pending = outcome.pending
+                total.consequences = outcome.consequences
+            if () in alerts:  # A rule without groups has only this alert.
+                break
+        return alerts, total
 
     async def _affected(self, backlog: _Backlog) -> list[_AffectedRule]:
         """Return the rules that match a line of a backlog."""
@@ -135,12 +170,11 @@ class BacklogJudge:
             searches.append(LineSearch(rule.search_query, access, fields))
         selection = LineSelection(only=backlog.lines, skipped=backlog.topic.slow_clocks)
         found = await matching_lines(self._queries, backlog.topic_id, name, selection, searches)
-        windows = [window for _, window in found]
-        if any(gap.kind == "unavailable" for window in windows for gap in window.gaps):
+        if any(gap.kind == "unavailable" for _, window in found for gap in window.gaps):
             self._retry_if_recent(backlog)
         return [
-            _AffectedRule(runner, access, window.groups)
-            for (runner, access), window in zip(candidates, windows, strict=True)
+            _AffectedRule(runner, access, window.groups, series.filled_buckets())
+            for (runner, access), (series, window) in zip(candidates, found, strict=True)
             if window.groups
         ]
 

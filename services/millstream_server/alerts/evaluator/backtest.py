@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from decimal import Decimal
 
 from msgspec.structs import replace
 
@@ -16,7 +17,6 @@ from millstream_server.alerts.decisions.line_period import line_period
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
-from millstream_server.alerts.numbers import exact_number, number_of
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.code_spans import listed_as_code
 from millstream_server.search.gather.context import SearchContext
@@ -48,14 +48,16 @@ async def backtest(
     line from a wrong clock. Raises ServiceError."""
     rule = rule_of(AlertRuleRecord(rule=definition, updated_ms=period.start, names_positions=True))
     step_ms = _step_ms(rule, period)
-    if rule.kind == "silence":
+    if rule.expects_lines:
         start_ms = await _start_of_lines(context, rule, period, caller)
+        if rule.kind == "below" and start_ms > period.start:  # The first window must be full.
+            start_ms = min(start_ms + rule.window_ms, period.stop)
         rule = replace(rule, updated_ms=start_ms)
         period = range(start_ms, period.stop, period.step)
     machine = RuleMachine(initial_state(rule), period.step, past_step_ms=step_ms)
     # The last window includes the newest lines, but the future must not look like silence.
     last_ms = period.stop - period.stop % step_ms
-    if last_ms < period.stop and rule.kind != "silence":
+    if last_ms < period.stop and not rule.fires_on_absence:
         last_ms += step_ms
     query = rule.standing_query(step_ms)
     series = await past_series(context, query, caller, machine.oldest_end_ms, last_ms)
@@ -198,10 +200,12 @@ class _BacktestReport:
         self._machine = machine
         self._response = response
         self._open: dict[tuple[str, ...], pb.AlertFiring] = {}
+        self._peak: Decimal | None = None
         self.gaps: dict[str, str] = {}
 
     def update(self) -> None:
         machine = self._machine
+        rule = machine.state.rule
         response = self._response
         self.gaps.update(machine.window_gaps)
         alerts = machine.state.alerts
@@ -217,11 +221,12 @@ class _BacktestReport:
                     response.firings.append(firing_of(machine, alert))
                     firing = self._open[key] = response.firings[-1]
                     firing.since_ms = now_ms
-            period = line_period(machine.state.rule, alert, now_ms, is_open=False)
+            period = line_period(rule, alert, now_ms, is_open=False)
             firing.lines_since_ms, firing.lines_until_ms = period
-            if alert.value is not None and number_of(alert) > number_of(firing):
+            if alert.value is not None and rule.severity(alert) > rule.severity(firing):
                 firing.value, firing.exact_value = alert.value, alert.exact_value
-        value = machine.value if machine.state.rule.kind == "threshold" else None
-        peak = exact_number(response.peak_value, response.exact_peak_value)
-        if value is not None and (not response.HasField("peak_value") or number_of(machine) > peak):
-            response.peak_value, response.exact_peak_value = value, machine.exact_value
+        if machine.value is not None and rule.kind in ("threshold", "below"):
+            severity = rule.severity(machine)
+            if self._peak is None or severity > self._peak:
+                self._peak = severity
+                response.peak_value, response.exact_peak_value = machine.value, machine.exact_value

@@ -194,7 +194,7 @@ class AlertEvaluator(Collector):
         return events
 
     async def forget_groups(self, record: AlertRuleRecord, group: Mapping[str, str]) -> int:
-        """Make a silence rule forget the groups that have these values, and return their number.
+        """Make a rule forget the groups that have these values, and return their number.
         Raises ServiceError."""
         context = self._context
         request = pb.ForgetGroupsRequest(
@@ -255,7 +255,7 @@ class AlertEvaluator(Collector):
     async def forget_groups_here(
         self, request: pb.ForgetGroupsRequest, caller: Caller
     ) -> pb.ForgetGroupsResponse:
-        """Make a silence rule forget groups."""
+        """Make a rule forget groups."""
         return await self._own_term().forget_groups(request)
 
     async def append_history(

@@ -5,13 +5,12 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from millstream_server.alerts.decisions.backlogs import PERIOD_MS
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.search.standing.arrivals.ranges import LineSelection
 from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import QueryWindow, StandingQuery
-
-_MINUTE_MS = 60_000
 
 
 class LineSearch(NamedTuple):
@@ -30,16 +29,16 @@ async def matching_lines(
     selection: LineSelection,
     searches: Sequence[LineSearch],
 ) -> list[tuple[StandingSeries, QueryWindow]]:
-    """Return a window for each search, which has its matches among ``selection.only``."""
+    """Return a window for each search, which has its matches among ``selection.only``. Its series
+    divides them into buckets of ``PERIOD_MS``."""
     assert selection.only is not None
     times_ms = selection.only.times_ms
-    end_ms = times_ms.stop + -times_ms.stop % _MINUTE_MS
-    # The start of a long window is rounded up, so this one has time to spare.
-    window_ms = 2 * (len(times_ms) // _MINUTE_MS + 2) * _MINUTE_MS
-    whole = StandingQuery(topics=(topic_name,), window_ms=window_ms, step_ms=_MINUTE_MS)
+    start_ms = times_ms.start - times_ms.start % PERIOD_MS
+    end_ms = times_ms.stop + -times_ms.stop % PERIOD_MS
+    whole = StandingQuery(topics=(topic_name,), window_ms=PERIOD_MS, step_ms=PERIOD_MS)
     found = await queries.read_past(
         [(replace(whole, query=each.query, fields=each.fields), each.access) for each in searches],
-        range(end_ms, end_ms + 1),
+        range(start_ms + PERIOD_MS, end_ms + 1),
         {topic_id: selection},
     )
-    return [(series, series.window(end_ms)) for series in found]
+    return [(series, series.between(start_ms, end_ms)) for series in found]

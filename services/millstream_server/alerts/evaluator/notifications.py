@@ -1,7 +1,10 @@
 """Builds the notification for an event. No I/O."""
 
 from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
 
+from millstream.shared.units.formats import format_rough_duration, format_timestamp
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_metadata import catalog
 from millstream_server.alerts.decisions.line_period import line_period
@@ -25,6 +28,7 @@ from millstream_server.alerts.delivery.payloads.text import shortened
 from millstream_server.logs.fields.bookkeeping import without_bookkeeping
 from millstream_server.logs.fields.traces.ids import normalized_id
 from millstream_server.logs.fields.traces.spans import is_received_span, span_duration_ms
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 
 _SAMPLE_LENGTH_MAX = 4000
 
@@ -65,6 +69,8 @@ def notification_of(
     worst_ms = max(_clock_lags_ms(alert, hits), key=abs, default=0)
     if worst_ms and event.status == "firing":
         summary += f" (a sender's clock is {clock_error(worst_ms)})"
+    elif event.status == "firing" and not rule.fires_on_absence:
+        summary += _own_time_remark(hits)
     group = group_of(rule, alert)
     if alert.dead_letter_topics and "group" in group:  # The page of a queue shows them itself.
         link = dead_letters_link(
@@ -100,7 +106,7 @@ def notification_of(
         value=alert.value,
         exact_value=alert.exact_value,
         threshold=None if alert.role == "failure" else _threshold(rule),
-        exact_threshold="" if alert.role == "failure" else rule.exact_above,
+        exact_threshold="" if alert.role == "failure" else rule.exact_above or rule.exact_below,
         samples=tuple(map(_sample_of, hits)) if event.status == "firing" else (),
         consequences=tuple(map(_sample_of, consequences)),
         link=link,
@@ -125,15 +131,28 @@ def _threshold(rule: EvaluatedRule) -> float | None:
     """Return the limit for an alert's value, if the rule has one."""
     if rule.kind == "lag":
         return rule.window_ms / 1000
-    return rule.above if rule.kind in ("threshold", "backlog") else None
+    return float(rule.threshold) if rule.kind in ("threshold", "below", "backlog") else None
 
 
 def _shared_exception(event: TransitionEvent, hits: Sequence[SearchHit]) -> str:
     """Return the type of the exception that every sample has, if these lines caused the firing."""
-    if event.status != "firing" or event.rule.kind == "silence" or event.alert.role != "group":
+    if event.status != "firing" or event.rule.fires_on_absence or event.alert.role != "group":
         return ""
     types = {hit.line.exception_type for hit in hits}
     return types.pop() if len(types) == 1 else ""
+
+
+def _own_time_remark(hits: Sequence[SearchHit]) -> str:
+    """Name the time of a late line whose record has the time of its sending, as a plain producer
+    writes it. Only a time with a zone is known to be late."""
+    for hit in hits:
+        with suppress(ValueError, OverflowError):
+            own_ms = round(datetime.fromisoformat(hit.line.time).timestamp() * 1000)
+            # Programs write the year 1 or 1970 for a time that was never set.
+            if 0 < own_ms < hit.record.timestamp_ms - LATE_MS:
+                delay = format_rough_duration(hit.record.timestamp_ms - own_ms)
+                return f" (a line is from {format_timestamp(own_ms)}, and arrived {delay} late)"
+    return ""
 
 
 def _clock_lags_ms(alert: Alert, hits: Sequence[SearchHit]) -> list[int]:

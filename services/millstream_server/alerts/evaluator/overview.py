@@ -82,7 +82,7 @@ class AlertOverview(NamedTuple):
                 FindingCode.ALERT_LINES_LATE,
                 Severity.WARNING,
                 late,
-                "matched lines from a wrong clock, or recent lines that came too late to fire",
+                "matched lines from a wrong clock",
             ),
         ):
             if names:

@@ -14,9 +14,11 @@ from millstream_server.alerts.decisions.arrival_warnings import ArrivalWarning, 
 from millstream_server.alerts.decisions.machine import RuleMachine, internal_error
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.field_lookup import FieldLookup
 from millstream_server.alerts.owners import expiry_warning, owner_caller
 from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import TOPIC, Access
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.series import StandingSeries
@@ -58,6 +60,7 @@ class RuleRunner:
         self._traces: StandingSeries | None = None
         # The reader of the last decision. It is replaced whenever the lines are counted again.
         self._reader: QueryReader | None = None
+        self._lookup = FieldLookup(context.search)
         self._task: asyncio.Task[None] | None = None
         #: The topics that the rule selects and that its owner may read, as of ``_image``.
         self.readable: set[str] = set()
@@ -77,8 +80,8 @@ class RuleRunner:
 
     @property
     def has_untimely_lines(self) -> bool:
-        """True if the rule matches untimely lines on which a person must act."""
-        return any(warning.needs_action for warning in self._current_arrival_warnings())
+        """True if the rule matches the lines of a wrong clock."""
+        return bool(self._current_arrival_warnings())
 
     @property
     def owner_warning(self) -> str:
@@ -124,7 +127,8 @@ class RuleRunner:
             return
         self.machine.resume(now_ms, up_since_ms)
         try:
-            self._series = self._register(now_ms)
+            caller = self._owner(now_ms)
+            self._series = self._register(caller)
         except ServiceError as error:
             remove_queries(self._queries, self.machine.state.rule.rule_id)
             self._series = self._traces = None
@@ -132,6 +136,7 @@ class RuleRunner:
             self.readable = set()
             self.machine.skip(WindowGap("denied", error.message), now_ms)
             return
+        self._look_up_lost_fields(tasks, caller)
         if not is_held:
             self._task = tasks.create_task(self._evaluate(self._series, now_ms), name="alert-rule")
         if self._needs_version_check(self._series):
@@ -166,11 +171,25 @@ class RuleRunner:
             )
             self._checked = registry.revision, topics
 
-    def _register(self, now_ms: int) -> StandingSeries:
+    def _look_up_lost_fields(self, tasks: asyncio.TaskGroup, caller: Caller) -> None:
+        names = set(self.machine.lost_fields) - self._lookup.asked
+        if not names or self._reader is None:
+            return
+        self._lookup.asked |= names
+        state = self.machine.state
+        probes = {name: self._reader.diagnosis.probe_for(name) for name in names}
+        is_unused = not state.has_matched and names.isdisjoint(state.seen_fields)
+        lookup = self._lookup.run(state.rule.topics, probes, caller, is_unused=is_unused)
+        tasks.create_task(lookup, name="alert-rule-fields")
+
+    def _owner(self, now_ms: int) -> Caller:
+        record = self._context.cluster.image.catalog.rules[self.machine.state.rule.name]
+        return owner_caller(record.owner, self._context.authorizer, now_ms)
+
+    def _register(self, caller: Caller) -> StandingSeries:
         context = self._context
         rule = self.machine.state.rule
         image = self._context.cluster.image
-        caller = owner_caller(image.catalog.rules[rule.name].owner, context.authorizer, now_ms)
         if image is not self._image:
             topics = Scope(rule.topics, context.search.log_topics, caller.access).topics(image)
             names = (topic.name for topic in topics)
@@ -217,7 +236,7 @@ class RuleRunner:
 
     def _is_above(self, series: StandingSeries, now_ms: int) -> bool:
         groups = series.window(now_ms - now_ms % self.machine.step_ms).groups.values()
-        return any(map(self.machine.state.rule.is_exceeded_by, groups))
+        return any(map(self.machine.state.rule.is_crossed_by, groups))
 
     def _is_loading(self) -> bool:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"
@@ -229,10 +248,13 @@ class RuleRunner:
         reader = series.reader
         if reader is not self._reader:
             self._reader = reader
+            self._lookup = FieldLookup(self._context.search)
             machine.note_reload()
         if reader is not None:
             unseen = reader.diagnosis.unseen_fields
-            machine.check_fields(reader.parser_fields(), unseen, reader.parsers_checksum())
+            machine.check_fields(
+                reader.parser_fields(), unseen - self._lookup.kept, reader.parsers_checksum()
+            )
             reported = reader.diagnosis.explained_fields
             machine.has_changed |= machine.state.note_missing_fields(reported, unseen)
         try:

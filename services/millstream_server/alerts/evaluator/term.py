@@ -107,9 +107,8 @@ class EvaluatorTerm:
                 )
                 tasks.create_task(judge.run(), name="alert-backlogs")
                 watch = ArrivalWatch(self._queries, self._runners)
-                tasks.create_task(
-                    watch.run(self._context.config.interval_ms), name="alert-arrivals"
-                )
+                interval_ms = self._context.config.interval_ms
+                tasks.create_task(watch.run(self._clock, interval_ms), name="alert-arrivals")
                 while True:
                     await self._wait_for_tick(self._tick(tasks))
         finally:
@@ -158,13 +157,13 @@ class EvaluatorTerm:
             if runner and status.error == DOUBTFUL and runner.may_await_rare_lines():
                 evaluated.awaits_field = True
                 status.error = AWAITS_FIELD
-            evaluated.is_doubtful = status.error == DOUBTFUL or machine.lacks_field
+            evaluated.is_doubtful = status.error == DOUBTFUL
             evaluated.has_untimely_lines = runner is not None and runner.has_untimely_lines
             evaluated.status.CopyFrom(status)
         return response
 
     async def forget_groups(self, request: pb.ForgetGroupsRequest) -> pb.ForgetGroupsResponse:
-        """Make a silence rule forget groups, and wait for the commit. Raises ServiceError."""
+        """Make a rule forget groups, and wait for the commit. Raises ServiceError."""
         if problem := self._problem():
             raise ServiceError(Reason.UNAVAILABLE, problem, indeterminate=False)
         machine = self._ledger.machines.get(request.rule_id)
@@ -240,7 +239,7 @@ class EvaluatorTerm:
             return now_ms
         self._follow_rules(now_ms)
         for runner in self._runners.values():
-            is_held = runner.machine.state.rule.kind == "silence" and now_ms < self._silence_from_ms
+            is_held = runner.machine.state.rule.fires_on_absence and now_ms < self._silence_from_ms
             runner.tick(tasks, now_ms, min(now_ms, self._up_since_ms), is_held=is_held)
         if machines := [runner.machine for runner in self._runners.values()]:
             # Moving this time back reloads all rules, which a new rule does not need.

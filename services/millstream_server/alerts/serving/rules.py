@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from copy import deepcopy
 
 from millstream.v1 import alert_service_pb2 as pb
+from millstream_metadata.metadata_version import BELOW_RULES_VERSION, check_allowed
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
@@ -64,6 +65,8 @@ class Rules(Items[pb.AlertRule, AlertRuleRecord]):
 
     def _check_wanted(self, wanted: pb.AlertRule) -> None:
         with about(f"rule {wanted.name}"):
+            if wanted.kind == pb.ALERT_KIND_BELOW:
+                check_allowed("rules with below", BELOW_RULES_VERSION, self.image.metadata_version)
             self._permissions.check_reader(wanted.topics if watches_lines(wanted) else ())
             if not self._rule_permissions.may_change(
                 self._permissions.principal, selection_of(wanted)

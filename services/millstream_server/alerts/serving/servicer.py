@@ -134,7 +134,7 @@ class AlertServicer:
     async def forget_groups(
         self, request: pb.ForgetAlertGroupsRequest, caller: Caller
     ) -> pb.ForgetAlertGroupsResponse:
-        """Make a silence rule forget groups. The result shows whether a group exists, so an
+        """Make a rule forget groups. The result shows whether a group exists, so an
         administrator must also be allowed to read the rule's topics, as for an edit."""
         transaction = await self._store.read(caller)
         record = Rules(transaction).editable(request.name, 0)

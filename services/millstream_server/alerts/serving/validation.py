@@ -11,7 +11,7 @@ from millstream.shared.wording import similar
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.saved_search_service_pb2 import SavedSearch
 from millstream.v1.search_service_pb2 import SearchRequest
-from millstream_server.alerts.kinds import KINDS, watches_lines
+from millstream_server.alerts.kinds import ABSENCE_KINDS, KINDS, watches_lines
 from millstream_server.alerts.numbers import exact_number, plain
 from millstream_server.catalog.limits import ITEM_BYTES_MAX
 from millstream_server.catalog.names import check_name, check_title, check_topics, invalid
@@ -38,6 +38,8 @@ _FIELD_NOUNS = {
     "topics": "topics",
     "query": "a query",
     "above": "a threshold",
+    "below": "a lower threshold",
+    "exact_below": "a lower threshold",
     "statistic": "a statistic",
     "group_by": "fields to group by",
     "baseline_ms": "a baseline",
@@ -46,8 +48,17 @@ _FIELD_NOUNS = {
     "findings": "findings",
     "ignored_findings": "findings to ignore",
 }
-_FIELDS_FOR_LINES = _FIELD_NOUNS.keys() - {"group_ids", "findings", "ignored_findings"}
+_FIELDS_FOR_LINES = {
+    "topics",
+    "query",
+    "above",
+    "statistic",
+    "group_by",
+    "baseline_ms",
+    "window_ms",
+}
 _FIELDS_BY_KIND = {
+    "below": _FIELDS_FOR_LINES - {"above"} | {"below", "exact_below"},
     "lag": {"topics", "group_ids", "window_ms"},
     "backlog": {"topics", "group_ids", "above"},
     "stuck": {"topics", "group_ids"},
@@ -143,13 +154,13 @@ def _check_findings(rule: pb.AlertRule) -> None:
 def _settle_condition(rule: pb.AlertRule) -> None:
     from millstream_server.search.statistics.names import parse_statistic
 
-    has_threshold = rule.kind in (pb.ALERT_KIND_THRESHOLD, pb.ALERT_KIND_BACKLOG)
+    has_threshold = KINDS[rule.kind] in ("threshold", "below", "backlog")
     if not has_threshold and (rule.above or rule.statistic):
         raise invalid("a rule for silence or new patterns cannot have a threshold or a statistic")
-    if not math.isfinite(rule.above):
+    if not (math.isfinite(rule.above) and math.isfinite(rule.below)):
         raise invalid("the threshold must be a finite number")
-    if rule.exact_above:
-        _settle_exact_threshold(rule)
+    rule.exact_above = _settled_digits("above", rule.above, rule.exact_above)
+    rule.exact_below = _settled_digits("below", rule.below, rule.exact_below)
     if rule.kind == pb.ALERT_KIND_BACKLOG and (rule.above < 0 or not rule.above.is_integer()):
         raise invalid("the threshold of a backlog is a number of records, such as 0 or 1000")
     statistic = rule.statistic.strip()
@@ -161,27 +172,38 @@ def _settle_condition(rule: pb.AlertRule) -> None:
             raise invalid(f"statistic: {error}") from None
     elif rule.above < 0:
         raise invalid("a count is always above a negative threshold; use 0 to fire on any line")
+    elif rule.kind == pb.ALERT_KIND_BELOW and rule.below <= 0:
+        raise invalid("a count is never below zero; use 1 to fire on a window without lines")
 
 
-def _settle_exact_threshold(rule: pb.AlertRule) -> None:
+def _settled_digits(field: str, rounded: float, digits: str) -> str:
     """Give equal thresholds the same spelling, so that applying a rule again changes nothing."""
-    number = exact_number_in(rule.exact_above)
-    if number is None or float(number) != rule.above:
-        raise invalid("exact_above must be empty, or a decimal whose nearest double is `above`")
-    rule.exact_above = "" if number == exact_number(rule.above, "") else plain(number)
+    if not digits:
+        return ""
+    number = exact_number_in(digits)
+    if number is None or float(number) != rounded:
+        raise invalid(
+            f"exact_{field} must be empty, or a decimal whose nearest double is `{field}`"
+        )
+    return "" if number == exact_number(rounded, "") else plain(number)
 
 
 def _settle_periods(rule: pb.AlertRule) -> None:
     rule.window_ms = rule.window_ms or _WINDOW_MS
     if not _WINDOW_MS_MIN <= rule.window_ms <= _WINDOW_DAYS_MAX * DAY_MS:
         raise invalid(f"the window must be between one second and {_WINDOW_DAYS_MAX} days")
-    is_grouped_silence = rule.kind == pb.ALERT_KIND_SILENCE and rule.group_by
-    if rule.kind == pb.ALERT_KIND_NEW_PATTERN or is_grouped_silence:
-        rule.baseline_ms = rule.baseline_ms or (_WINDOW_MS if is_grouped_silence else DAY_MS)
+    if rule.kind == pb.ALERT_KIND_NEW_PATTERN or _expects_groups(rule):
+        rule.baseline_ms = rule.baseline_ms or (_WINDOW_MS if _expects_groups(rule) else DAY_MS)
         if not _WINDOW_MS_MIN <= rule.baseline_ms <= _BASELINE_DAYS_MAX * DAY_MS:
             raise invalid(f"the baseline must be between one second and {_BASELINE_DAYS_MAX} days")
     elif rule.baseline_ms:
-        raise invalid("only a rule for new patterns, or for silence by group, has a baseline")
+        raise invalid(
+            "only a rule for new patterns, or a grouped silence or below rule, has a baseline"
+        )
+
+
+def _expects_groups(rule: pb.AlertRule) -> bool:
+    return KINDS[rule.kind] in ABSENCE_KINDS and bool(rule.group_by)
 
 
 def _check_delays(rule: pb.AlertRule) -> None:
@@ -224,10 +246,10 @@ def _check_notifications(rule: pb.AlertRule) -> None:
 
 def check_forgettable(rule: pb.AlertRule, fields: Collection[str]) -> None:
     """Raise ServiceError unless values of these fields can select groups that the rule expects."""
-    if rule.kind != pb.ALERT_KIND_SILENCE or not rule.group_by:
+    if not _expects_groups(rule):
         raise invalid(
-            f"the rule {rule.name} expects no groups, because it is not a silence rule with "
-            "`--by`; mute or delete it instead"
+            f"the rule {rule.name} expects no groups, because it is not a silence or below rule "
+            "with `--by`; mute or delete it instead"
         )
     if not fields or not set(fields) <= set(rule.group_by):
         raise invalid(

@@ -161,6 +161,10 @@ class FieldDiagnosis:
         """Return the needed fields that parsers with these fields supply."""
         return {need.shown_name for need in self._probes if need.is_supplied_by(parser_fields)}
 
+    def probe_for(self, name: str) -> str:
+        """Return the query for the lines that have a needed field, with a number if necessary."""
+        return [probe for need, probe in self._probes.items() if need.shown_name == name][-1]
+
     @property
     def unseen_fields(self) -> set[str]:
         """The needed fields that no line has had so far."""

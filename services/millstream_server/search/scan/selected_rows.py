@@ -196,10 +196,6 @@ class SelectedRows:
         own = None if decoded is None else decoded[self.rows]
         return event_rows(len(self), self.context.parsers, own)
 
-    def without_events(self) -> "SelectedRows":
-        """Return the rows to which the guesses for logs apply."""
-        return self if self.is_event is None else self.take(~self.is_event)
-
     @cached_property
     def is_pushed(self) -> Booleans:
         """The rows that were pushed with labels."""

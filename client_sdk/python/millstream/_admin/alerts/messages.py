@@ -40,12 +40,16 @@ def rule_message(rule: AlertRule) -> pb.AlertRule:
             f"rule {rule.name}: the kinds threshold and backlog need `above`, and other kinds "
             "cannot have it"
         )
+    if (rule.below is None) == (kind == pb.ALERT_KIND_BELOW):
+        raise InvalidRequestError(
+            f"rule {rule.name}: the kind below needs `below`, and other kinds cannot have it"
+        )
     if 0 in (rule.window_ms, rule.baseline_ms):
         raise InvalidRequestError(f"rule {rule.name}: a window or a baseline cannot be zero")
     values = {field.name: getattr(rule, field.name) for field in fields(rule)}
     message = build(pb.AlertRule, **{**values, "kind": kind})
-    if isinstance(rule.above, int | Decimal) and rule.above != Decimal(repr(message.above)):
-        message.exact_above = str(rule.above)
+    message.exact_above = _digits(rule.above, message.above)
+    message.exact_below = _digits(rule.below, message.below)
     return message
 
 
@@ -142,12 +146,15 @@ def event_of(event: pb.AlertEvent) -> AlertEvent:
 
 
 def _rule_of(rule: pb.AlertRule) -> AlertRule:
+    above = _threshold(rule.above, rule.exact_above)
+    below = _threshold(rule.below, rule.exact_below)
     return AlertRule(
         rule.name,
         rule.topics,
         rule.query,
         kind=_name(pb.AlertKind, rule.kind),
-        above=_threshold_of(rule) if rule.kind in _KINDS_WITH_THRESHOLD else None,
+        above=above if rule.kind in _KINDS_WITH_THRESHOLD else None,
+        below=below if rule.kind == pb.ALERT_KIND_BELOW else None,
         window_ms=rule.window_ms,
         statistic=rule.statistic,
         group_by=rule.group_by,
@@ -178,10 +185,16 @@ def _firing_of(firing: pb.AlertFiring) -> AlertFiring:
     )
 
 
-def _threshold_of(rule: pb.AlertRule) -> float | Decimal:
-    if not rule.exact_above:
-        return rule.above
-    return Decimal(rule.exact_above) if "." in rule.exact_above else int(rule.exact_above)
+def _digits(threshold: float | Decimal | None, rounded: float) -> str:
+    """Return the text of a threshold, if its double lacks some of its digits."""
+    is_rounded = isinstance(threshold, int | Decimal) and threshold != Decimal(repr(rounded))
+    return str(threshold) if is_rounded else ""
+
+
+def _threshold(rounded: float, digits: str) -> float | Decimal:
+    if not digits:
+        return rounded
+    return Decimal(digits) if "." in digits else int(digits)
 
 
 def _decimal(digits: str) -> Decimal | None:

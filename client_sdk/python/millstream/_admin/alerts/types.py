@@ -16,6 +16,8 @@ class AlertRule:
 
     - "threshold": the number of lines in the window, or a ``statistic`` such as
       "p95(duration_ms)", is greater than ``above``.
+    - "below": that value is less than ``below``. Without lines, a count or a sum is zero. Passing
+      ``below`` selects this kind.
     - "silence": the window has no line.
     - "new_pattern": a line has a pattern that did not occur before.
 
@@ -31,11 +33,11 @@ class AlertRule:
     The kind "health" fires for the warnings and critical findings of ``describe_health``: those
     with a code in ``findings``, or else all except ``ignored_findings``.
 
-    An int or a Decimal as ``above`` keeps all its digits.
+    An int or a Decimal as ``above`` or ``below`` keeps all its digits.
 
     With ``group_by``, each combination of the fields' values fires separately. ``baseline_ms`` is
     how far the rule looks back for known patterns (by default a day), or for the groups that a new
-    silence rule expects (by default five minutes). ``destinations`` has names.
+    "silence" or "below" rule expects (by default five minutes). ``destinations`` has names.
 
     A group fires once the condition has held for ``for_ms``, and resolves once the condition has
     been absent for ``keep_firing_ms``. While it fires, it notifies again every ``remind_ms``. Zero
@@ -51,6 +53,7 @@ class AlertRule:
     _: KW_ONLY
     kind: str = "threshold"
     above: float | Decimal | None = None
+    below: float | Decimal | None = None
     window_ms: int = 300_000
     statistic: str = ""
     group_by: Sequence[str] = ()
@@ -70,6 +73,8 @@ class AlertRule:
     def __post_init__(self, extract: Extractions, extract_regex: Extractions) -> None:
         if extract or extract_regex:
             object.__setattr__(self, "query", extracting_query(self.query, extract, extract_regex))
+        if self.kind == "threshold" and self.below is not None:
+            object.__setattr__(self, "kind", "below")
         selections = "topics", "group_ids", "findings", "ignored_findings"
         for name in (*selections, "group_by", "destinations"):
             make_tuple(self, name)
@@ -179,6 +184,7 @@ class AlertSuggestion:
 class AlertBacktest:
     """When a rule would have fired. ``firings`` may list fewer periods than ``firings_total``.
 
+    ``peak_value`` is the highest value of any window, or the lowest for the kind "below".
     There is a ``suggestion`` if the rule flaps: it fires and resolves repeatedly.
     """
 

@@ -15,6 +15,7 @@ import { period } from "../../text/times";
 import { Button } from "../../ui/button";
 import { Notice } from "../../ui/notices";
 import { Loaded, Warnings } from "../../ui/states";
+import { measuresLines } from "../kinds";
 import { measureText } from "../wording";
 import { Firings } from "./firings";
 
@@ -95,6 +96,7 @@ interface ResultProps extends Pick<Props, "onApply"> {
 
 function Result({ rule, result, onApply }: ResultProps) {
   const { firings, firingsTotal, peakValue, suggestion } = result;
+  const extreme = rule.kind === AlertKind.BELOW ? "lowest" : "highest";
   return (
     <>
       <Warnings texts={result.warnings} />
@@ -106,9 +108,9 @@ function Result({ rule, result, onApply }: ResultProps) {
             {firingsTotal ? `have fired ${counted(firingsTotal, "time")}` : "not have fired"}
           </b>{" "}
           from {period(Number(result.sinceMs), Number(result.untilMs))}.
-          {rule.kind === AlertKind.THRESHOLD &&
+          {measuresLines(rule.kind) &&
             peakValue !== undefined &&
-            ` The highest value was ${measureText(peakValue, rule, result.exactPeakValue)}.`}
+            ` The ${extreme} value was ${measureText(peakValue, rule, result.exactPeakValue)}.`}
         </p>
         {firings.length > 0 && (
           <Firings rule={rule} firings={firings} total={firingsTotal} view="test" />

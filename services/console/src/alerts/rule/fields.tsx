@@ -12,6 +12,7 @@ import { type Draft, hasField, type TextField, windowLabel } from "./form";
 const SUMMARY_VALUE_LENGTH_MAX = 64;
 const KINDS = [
   [AlertKind.THRESHOLD, "A value is above a threshold"],
+  [AlertKind.BELOW, "A value is below a threshold"],
   [AlertKind.SILENCE, "No lines arrive"],
   [AlertKind.NEW_PATTERN, "A new pattern appears"],
   [AlertKind.STUCK, "A group is stuck"],
@@ -154,6 +155,7 @@ export function Condition(props: Props) {
   const counted = watchesLines(draft.kind)
     ? (unit ? `${statistic}, in ${unit.symbol}` : statistic) || "Number of lines"
     : "Number of records";
+  const side = draft.kind === AlertKind.BELOW ? "below" : "above";
   return (
     <>
       <Selection {...props} />
@@ -165,10 +167,10 @@ export function Condition(props: Props) {
           value={draft.kind}
           onChange={(event) => onChange({ kind: Number(event.target.value) })}
         />
-        {hasField(draft, "above") && (
+        {hasField(draft, side) && (
           <Input
-            label="Above"
-            {...bound(props, "above")}
+            label={side === "below" ? "Below" : "Above"}
+            {...bound(props, side)}
             type="number"
             step="any"
             hint={counted}

@@ -1,6 +1,6 @@
 /** The results of evaluating a rule, now or in a test. */
 
-import type { AlertFiring, AlertRule } from "@millstream/v1/alert_service_pb";
+import { type AlertFiring, AlertKind, type AlertRule } from "@millstream/v1/alert_service_pb";
 import { count, duration } from "../../text/numbers";
 import { dateTime } from "../../text/times";
 import { withCode } from "../../ui/notices";
@@ -56,7 +56,7 @@ export function Firings({ rule, firings, total, view }: Props) {
       cell: ({ sinceMs }) => <span className="alert-time">{dateTime(sinceMs)}</span>,
     },
     {
-      title: isTest ? "Peak" : "Value",
+      title: isTest ? (rule.kind === AlertKind.BELOW ? "Lowest" : "Peak") : "Value",
       cell: ({ value, exactValue }) => measureText(value, rule, exactValue),
       numeric: true,
     },

@@ -4,7 +4,7 @@ import { create } from "@bufbuild/protobuf";
 import { AlertKind, type AlertRule, AlertRuleSchema } from "@millstream/v1/alert_service_pb";
 import { topicList } from "../../logs/model/query";
 import { pairsOf, textOf } from "../../ui/fields";
-import { watchesLines } from "../kinds";
+import { measuresLines, watchesLines } from "../kinds";
 import { durationInput, durationMs, parseDelay, parseDuration } from "../wording";
 
 const LONG_WINDOW_MS = 120_000n;
@@ -25,7 +25,7 @@ export function delaysOf(rule: Pick<AlertRule, "forMs" | "keepFiringMs">) {
 export function delaysOfNewRule({ kind, window }: Draft): Delays {
   // The restart of a node causes findings for a short time.
   if (kind === AlertKind.HEALTH) return { fireAfter: "5m", keepFiring: "5m" };
-  if (kind !== AlertKind.THRESHOLD) return { fireAfter: "", keepFiring: "" };
+  if (!measuresLines(kind)) return { fireAfter: "", keepFiring: "" };
   const isLong = (durationMs(window) ?? 0n) >= LONG_WINDOW_MS;
   return { fireAfter: isLong ? "1m" : "", keepFiring: "10m" };
 }
@@ -41,6 +41,7 @@ export function draftOf(rule: AlertRule) {
     findings: rule.findings.join(", "),
     ignoredFindings: rule.ignoredFindings.join(", "),
     above: rule.exactAbove || String(rule.above),
+    below: rule.kind === AlertKind.BELOW ? rule.exactBelow || String(rule.below) : "1",
     window: durationInput(rule.windowMs),
     statistic: rule.statistic,
     groupBy: rule.groupBy.join(", "),
@@ -57,10 +58,12 @@ export function hasField({ kind, groupBy }: Draft, field: TextField): boolean {
   const isPattern = kind === AlertKind.NEW_PATTERN;
   if (field === "window") return !WITHOUT_WINDOW.includes(kind);
   if (field === "above") return kind === AlertKind.THRESHOLD || kind === AlertKind.BACKLOG;
-  if (field === "statistic") return kind === AlertKind.THRESHOLD;
+  if (field === "below") return kind === AlertKind.BELOW;
+  if (field === "statistic") return measuresLines(kind);
   if (field === "groupBy") return watchesLines(kind) && !isPattern;
   if (field === "fireAfter") return !isPattern;
-  if (field === "baseline") return isPattern || (kind === AlertKind.SILENCE && !!groupBy.trim());
+  const expectsLines = kind === AlertKind.SILENCE || kind === AlertKind.BELOW;
+  if (field === "baseline") return isPattern || (expectsLines && !!groupBy.trim());
   return true;
 }
 
@@ -75,6 +78,9 @@ export function ruleOf(form: FormData): AlertRule {
     text(name)
       .split(/\s*,\s*/)
       .filter(Boolean);
+  // A double holds 15 digits. A number field also accepts ".5", but the broker does not.
+  const digits = (name: string) =>
+    text(name).length > 15 ? text(name).replace(/(?<=^-?)\./, "0.") : "";
   const kind = Number(text("kind"));
   return create(AlertRuleSchema, {
     name: text("name"),
@@ -86,8 +92,9 @@ export function ruleOf(form: FormData): AlertRule {
     ignoredFindings: list("ignoredFindings"),
     windowMs: form.has("window") ? parseDuration(text("window"), windowLabel(kind)) : 0n,
     above: Number(text("above")),
-    // A double holds 15 digits. A number field also accepts ".5", but the broker does not.
-    exactAbove: text("above").length > 15 ? text("above").replace(/(?<=^-?)\./, "0.") : "",
+    exactAbove: digits("above"),
+    below: Number(text("below")),
+    exactBelow: digits("below"),
     statistic: text("statistic"),
     groupBy: list("groupBy"),
     baselineMs: text("baseline") ? parseDuration(text("baseline"), "Baseline") : 0n,

@@ -45,7 +45,8 @@ function nameForLines(condition: Condition): string {
   const levels = terms.flatMap((term) => LEVEL.exec(term)?.[1]?.concat("s") ?? []);
   const ending =
     ENDINGS[kind] ?? (slug([statistic]) || slug(levels) || (slug(words) ? "" : "lines"));
-  return [slug([source, ...words]), ending].filter(Boolean).join("-").slice(0, 60);
+  const side = kind === AlertKind.BELOW ? "low" : "";
+  return [slug([source, ...words]), ending, side].filter(Boolean).join("-").slice(0, 60);
 }
 
 export function proposedName(condition: Condition, taken: readonly string[]): string {

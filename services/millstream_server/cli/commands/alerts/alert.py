@@ -53,6 +53,7 @@ def create(
     ] = None,
     query: Query = None,
     above: options.Above = None,
+    below: options.Below = None,
     silence: options.Silence = False,
     new_pattern: options.NewPattern = False,
     lag: options.Lag = None,
@@ -93,6 +94,7 @@ def create(
         millstream alert create errors @logs level=error --above 10 --slack URL
         millstream alert create busy @logs --above 9000 --for 2m --keep-firing 10m
         millstream alert create slow @logs --stats 'p95(ms)' --above 500
+        millstream alert create slump orders --stats 'sum(total)' --below 1000
         millstream alert create quiet @logs --silence --by service --to oncall
         millstream alert create new-errors @logs --new-pattern --to oncall
         millstream alert create behind orders --lag 10m --group billing --to oncall
@@ -102,7 +104,9 @@ def create(
     from millstream import AlertRule
 
     _check_name_is_first(name)
-    condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
+    condition = options.condition_of(
+        above, below, silence, new_pattern, within, statistic, by, baseline
+    )
     condition |= options.timing_of(fire_after, keep_firing, remind)
     observing = options.observing_conditions(lag, backlog, retention, watch)
     if len(observing) + ("kind" in condition) != 1:
@@ -189,6 +193,7 @@ def backtest(
     ] = None,
     query: Query = None,
     above: options.Above = None,
+    below: options.Below = None,
     silence: options.Silence = False,
     new_pattern: options.NewPattern = False,
     within: options.Within = None,
@@ -221,7 +226,9 @@ def backtest(
     from millstream import AlertRule
 
     _check_name_is_first(name)
-    condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
+    condition = options.condition_of(
+        above, below, silence, new_pattern, within, statistic, by, baseline
+    )
     condition |= options.timing_of(fire_after, keep_firing, remind)
     since_ms, until_ms = time_of("--since", since, now_ms()), time_of("--until", until, now_ms())
     if extract or extract_regex:
@@ -239,12 +246,15 @@ def backtest(
         if topics is None and condition:
             stored = admin.describe_alert(name).rule
             if condition.get("kind", stored.kind) != stored.kind:
-                stored = replace(stored, statistic="", baseline_ms=None)
+                has_threshold = (above, below) != (None, None)
+                kept = stored.statistic if has_threshold else ""
+                stored = replace(stored, statistic=kept, baseline_ms=None)
             if new_pattern:
                 stored = replace(stored, for_ms=0)
             rule = replace(stored, **condition)
         result = admin.test_alert(rule, since=since_ms, until=until_ms, timeout=timeout_s)
-    reports.show_backtest(invocation.output, result)
+        kind = admin.describe_alert(rule).rule.kind if isinstance(rule, str) else rule.kind
+    reports.show_backtest(invocation.output, result, is_below=kind == "below")
 
 
 def mute(
@@ -292,7 +302,7 @@ def forget(
         typer.Argument(metavar="FIELD=VALUE", help="The group, such as `service=shop`."),
     ],
 ) -> None:
-    """Make a silence rule forget a retired service.
+    """Make a `--silence` or `--below` rule forget a retired service.
 
     The rule resolves the alert of every group that has these values, and expects such a group
     again only if it logs again. For example:

@@ -47,7 +47,7 @@ def apply(
           lag: 10m
           groups: billing
 
-    A rule can also have `silence`, `newPattern`, `stats`, `by`, `baseline`, `backlog`,
+    A rule can also have `below`, `silence`, `newPattern`, `stats`, `by`, `baseline`, `backlog`,
     `retention`, `watch`, `findings`, `ignoreFindings`, `remind`, `labels` and `description`, as in
     `millstream alert create`.
 

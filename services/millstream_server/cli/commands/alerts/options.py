@@ -14,7 +14,7 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_alert, complete_destination
 
 NO_LINE_CONDITION = (
-    "say when the rule fires, with exactly one of --above N, --silence and --new-pattern"
+    "say when the rule fires, with exactly one of --above N, --below N, --silence and --new-pattern"
 )
 NO_CONDITION = (
     f"{NO_LINE_CONDITION} for lines, or of --lag DURATION, --backlog N, --retention DURATION and "
@@ -48,6 +48,16 @@ Above = Annotated[
         metavar="N",
         parser=_decimal,
         help="Fire if the number of lines, or the statistic, exceeds N.",
+    ),
+]
+Below = Annotated[
+    Decimal | None,
+    typer.Option(
+        "--below",
+        metavar="N",
+        parser=_decimal,
+        help="Fire if the number of lines, or the statistic, is less than N. Without lines, a "
+        "count or a sum is zero.",
     ),
 ]
 Silence = Annotated[bool, typer.Option("--silence", help="Fire if no line matches.")]
@@ -149,7 +159,7 @@ Baseline = Annotated[
         "--baseline",
         metavar="DURATION",
         help="How far to look back for known patterns (by default `1d`), or for the groups that "
-        "a new `--silence` rule expects (by default `5m`).",
+        "a new `--silence` or `--below` rule expects (by default `5m`).",
     ),
 ]
 For = Annotated[
@@ -179,9 +189,14 @@ Remind = Annotated[
 ]
 
 
-def kinds_of(above: object, silence: bool, new_pattern: bool) -> list[str]:
+def kinds_of(above: object, below: object, silence: bool, new_pattern: bool) -> list[str]:
     """Return the kinds of rule that the options ask for."""
-    chosen = {"threshold": above is not None, "silence": silence, "new_pattern": new_pattern}
+    chosen = {
+        "threshold": above is not None,
+        "below": below is not None,
+        "silence": silence,
+        "new_pattern": new_pattern,
+    }
     return [kind for kind, is_chosen in chosen.items() if is_chosen]
 
 
@@ -204,6 +219,7 @@ def observing_conditions(
 
 def condition_of(
     above: Above,
+    below: Below,
     silence: Silence,
     new_pattern: NewPattern,
     within: Within,
@@ -212,10 +228,10 @@ def condition_of(
     baseline: Baseline,
 ) -> dict[str, Any]:
     """Return the fields of ``AlertRule`` that the options set. Raises UsageError."""
-    kinds = kinds_of(above, silence, new_pattern)
+    kinds = kinds_of(above, below, silence, new_pattern)
     if len(kinds) > 1:
         raise UsageError(NO_LINE_CONDITION)
-    condition: dict[str, Any] = {"kind": kinds[0], "above": above} if kinds else {}
+    condition: dict[str, Any] = {"kind": kinds[0], "above": above, "below": below} if kinds else {}
     if within is not None:
         condition["window_ms"] = duration_ms("--within", within)
     if baseline is not None:

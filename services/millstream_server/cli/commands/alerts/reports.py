@@ -111,7 +111,7 @@ def show_alert(output: Output, alert: "AlertInfo") -> None:
         output.note(visible(forget_hint(alert.name, alert.rule.group_by)))
 
 
-def show_backtest(output: Output, result: "AlertBacktest") -> None:
+def show_backtest(output: Output, result: "AlertBacktest", *, is_below: bool = False) -> None:
     """Print the periods in which a rule would have fired."""
     if output.prints_tables:
         total = result.firings_total
@@ -120,8 +120,8 @@ def show_backtest(output: Output, result: "AlertBacktest") -> None:
         output.line(wrapped_for(output.stdout, f"The rule would {outcome} between {period}."))
         if result.peak_value is not None:
             peak = _number(result.exact_peak_value or result.peak_value)
-            output.line(f"The highest value was {peak}.")
-    columns = [Column("for", "for"), Column("peak", "value", right=True)]
+            output.line(f"The {'lowest' if is_below else 'highest'} value was {peak}.")
+    columns = [Column("for", "for"), Column("low" if is_below else "peak", "value", right=True)]
     tables = [_firings(result.firings, result.firings_total, columns)] if result.firings else []
     output.show(document(result), *tables)
     if result.suggestion and output.prints_tables:
@@ -241,12 +241,13 @@ def _state(alert: "AlertInfo") -> str:
 
 def _subject(rule: "AlertRule") -> str:
     window = format_duration(rule.window_ms)
-    above = str(rule.above or 0).removesuffix(".0")
+    limit = str(rule.above or rule.below or 0).removesuffix(".0")
     subjects = {
-        "threshold": f"{rule.statistic or 'count'} > {above} in {window}",
+        "threshold": f"{rule.statistic or 'count'} > {limit} in {window}",
+        "below": f"{rule.statistic or 'count'} < {limit} in {window}",
         "silence": f"no line in {window}",
         "lag": f"lag > {window}",
-        "backlog": f"backlog > {above}",
+        "backlog": f"backlog > {limit}",
         "stuck": "stuck group",
         "retention": f"unread records deleted in {window}",
         "health": "health finding",

@@ -28,7 +28,7 @@ from millstream_server.logs.parsers.definitions.block_text import without_final_
 
 _Names = str | tuple[str, ...]
 _WITHIN = "5m"
-_KINDS_WITH_WITHIN = ("threshold", "silence", "new_pattern", "dead_letters")
+_KINDS_WITH_WITHIN = ("threshold", "below", "silence", "new_pattern", "dead_letters")
 
 
 class DeclaredHeader(YamlMapping, frozen=True):
@@ -87,8 +87,9 @@ class DeclaredRule(YamlMapping, frozen=True):
     topics: _Names = ()
     query: str = ""
     stats: str = ""
-    # It is read as a text, because a float would lose digits.
+    # These are read as texts, because a float would lose digits.
     above: str | int | float | None = None
+    below: str | int | float | None = None
     silence: bool = False
     new_pattern: bool = False
     lag: str | None = None
@@ -113,9 +114,6 @@ class DeclaredRule(YamlMapping, frozen=True):
     @classmethod
     def of(cls, rule: AlertRule) -> Self:
         """Return the declaration that resolves to a rule."""
-        number = Decimal(str(rule.above or 0))
-        above = int(number) if number == int(number) else rule.above
-        threshold = str(above) if isinstance(above, Decimal) else above
         window = exact_duration(rule.window_ms)
         watched = rule.kind.replace("_", "-")
         return cls(
@@ -123,11 +121,12 @@ class DeclaredRule(YamlMapping, frozen=True):
             tuple(rule.topics),
             rule.query,
             stats=rule.statistic,
-            above=threshold if rule.kind == "threshold" else None,
+            above=_declared(rule.above) if rule.kind == "threshold" else None,
+            below=_declared(rule.below),
             silence=rule.kind == "silence",
             new_pattern=rule.kind == "new_pattern",
             lag=window if rule.kind == "lag" else None,
-            backlog=int(above or 0) if rule.kind == "backlog" else None,
+            backlog=int(rule.above or 0) if rule.kind == "backlog" else None,
             retention=window if rule.kind == "retention" else None,
             watch=Watched(watched) if watched in set(Watched) else None,
             groups=tuple(rule.group_ids),
@@ -146,15 +145,18 @@ class DeclaredRule(YamlMapping, frozen=True):
 
     def resolved(self) -> AlertRule:
         """Return the rule. Raises UsageError."""
-        named, kinds = f"rule {self.name}", kinds_of(self.above, self.silence, self.new_pattern)
+        named = f"rule {self.name}"
+        kinds = kinds_of(self.above, self.below, self.silence, self.new_pattern)
+        above = _threshold(f"{named}: above", self.above)
+        below = _threshold(f"{named}: below", self.below)
         conditions = [
-            *({"kind": kind, "above": self._threshold()} for kind in kinds),
+            *({"kind": kind, "above": above, "below": below} for kind in kinds),
             *observing_conditions(self.lag, self.backlog, self.retention, self.watch, f"{named}: "),
         ]
         if len(conditions) != 1:
             raise UsageError(
-                f"{named} needs exactly one of above, silence, newPattern, lag, backlog, retention "
-                "and watch"
+                f"{named} needs exactly one of above, below, silence, newPattern, lag, backlog, "
+                "retention and watch"
             )
         if kinds and not self.topics:
             raise UsageError(f"{named} needs topics")
@@ -183,17 +185,6 @@ class DeclaredRule(YamlMapping, frozen=True):
             extract_regex=self.extract_regex,
         )
 
-    def _threshold(self) -> Decimal | None:
-        if self.above is None:
-            return None
-        try:
-            float(self.above)  # Unlike Decimal, this rejects sNaN.
-            return Decimal(str(self.above))
-        except ValueError, ArithmeticError:
-            raise UsageError(
-                f"rule {self.name}: above must be a number such as 1500 or 0.5, without a unit"
-            ) from None
-
 
 class RuleFile(YamlMapping, frozen=True):
     """Rules and destinations. ``source`` identifies the file for pruning."""
@@ -217,6 +208,27 @@ class RuleFile(YamlMapping, frozen=True):
 def listed_names(names: _Names) -> tuple[str, ...]:
     """Split a text at its commas. The items of a list keep their commas and spaces."""
     return tuple(split(names) if isinstance(names, str) else map(without_final_breaks, names))
+
+
+def _threshold(key: str, declared: str | float | None) -> Decimal | None:
+    """Return the number of a key. Raises UsageError."""
+    if declared is None:
+        return None
+    try:
+        float(declared)  # Unlike Decimal, this rejects sNaN.
+        return Decimal(str(declared))
+    except ValueError, ArithmeticError:
+        raise UsageError(f"{key} must be a number such as 1500 or 0.5, without a unit") from None
+
+
+def _declared(threshold: float | Decimal | None) -> str | float | None:
+    """Return a threshold as a file spells it, with all its digits."""
+    if threshold is None:
+        return None
+    number = Decimal(str(threshold))
+    if number == int(number):
+        return int(number)
+    return str(threshold) if isinstance(threshold, Decimal) else threshold
 
 
 def _secret(

@@ -13,18 +13,14 @@ from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.lists import integers_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.fields.traces.spans import span_duration_ms
-from millstream_server.search.results.standing.old_lines import stated_age_ms
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.arrivals.clocks import RUNS_MAX
 from millstream_server.search.standing.arrivals.ranges import FAR_MS, LATE_MS
-from millstream_server.search.standing.arrivals.topic import DELIVERY_GAP_MS
 
 # The lines of a run arrive in one period of this length, and have no larger gap in their lags.
 _PERIOD_MS = 5000
 _RUN_GAP_MS = 30_000
-# Finding the time in the text of a line takes much longer than reading its timestamp.
-_STATED_SAMPLES = 32
 # A span that arrives this soon after its start counts there, so that most lines need not be read.
 # OpenTelemetry's SDKs export every five seconds.
 _PROMPT_MS = 10_000
@@ -62,52 +58,28 @@ def counted_times(
 
 
 def untimely_runs(rows: SelectedRows, times_ms: Integers) -> Iterator[pb.UntimelyRun]:
-    """Yield the runs of the rows that are not timely, by their ``event_times`` or their texts."""
+    """Yield the runs of the rows that are not timely by their ``event_times``."""
     arrivals_ms = rows.append_ms
     lags_ms = _lags_ms(arrivals_ms, times_ms[rows.rows])
-    is_timely = np.abs(lags_ms) <= LATE_MS
-    has_timely_line = np.isin(arrivals_ms, arrivals_ms[is_timely])
     for is_chosen in (lags_ms > LATE_MS, lags_ms < -LATE_MS):
-        yield from _runs(arrivals_ms[is_chosen], lags_ms[is_chosen], has_timely_line[is_chosen])
-    yield from _stated_runs(rows.take(is_timely))
+        yield from _runs(arrivals_ms[is_chosen], lags_ms[is_chosen])
 
 
 def are_timely(rows: SelectedRows, times_ms: Integers) -> bool:
     """True if some rows have no ``untimely_runs``."""
-    if (np.abs(_lags_ms(rows.append_ms, times_ms[rows.rows])) > LATE_MS).any():
-        return False
-    return not any(_stated_runs(rows))
+    return not (np.abs(_lags_ms(rows.append_ms, times_ms[rows.rows])) > LATE_MS).any()
 
 
-def _stated_runs(rows: SelectedRows) -> Iterator[pb.UntimelyRun]:
-    if rows.block.is_sealed:  # The sample would decompress all values.
-        return
-    sample = rows.take(slice(None, None, 1 + len(rows) // _STATED_SAMPLES)).without_events()
-    values = listed(sample.values, b"")
-    ages_ms = np.array(list(map(stated_age_ms, values, sample.sort_ms.tolist())), np.int64)
-    if not ages_ms.any():
-        return
-    is_old = ages_ms > 0
-    for run in _runs(sample.append_ms[is_old], ages_ms[is_old], ~is_old[is_old]):
-        run.is_stated = True
-        yield run
-
-
-def _runs(
-    arrivals_ms: Integers, lags_ms: Integers, has_timely_line: Booleans
-) -> Iterator[pb.UntimelyRun]:
-    """Yield at most ``RUNS_MAX`` runs for each period."""
+def _runs(arrivals_ms: Integers, lags_ms: Integers) -> Iterator[pb.UntimelyRun]:
+    """Yield the runs of each period. If it has more than ``RUNS_MAX``, they are joined."""
     periods = arrivals_ms // _PERIOD_MS
     order = np.lexsort((lags_ms, periods))
     for period in (
         np.split(order, np.flatnonzero(np.diff(periods[order])) + 1) if len(order) else ()
     ):
-        gaps_ms = np.diff(lags_ms[period])
-        borders = np.flatnonzero(gaps_ms > _RUN_GAP_MS)
+        borders = np.flatnonzero(np.diff(lags_ms[period]) > _RUN_GAP_MS)
         run_count = len(borders) + 1
-        if run_count > RUNS_MAX:
-            borders = np.flatnonzero(gaps_ms > DELIVERY_GAP_MS)[: RUNS_MAX - 1]
-        for run in np.split(period, borders + 1):
+        for run in np.split(period, borders + 1) if run_count <= RUNS_MAX else [period]:
             yield pb.UntimelyRun(
                 range=pb.ArrivalRange(
                     first_arrival_ms=int(arrivals_ms[run].min()),
@@ -117,7 +89,6 @@ def _runs(
                 ),
                 count=len(run),
                 run_count=run_count,
-                has_timely_line=bool(has_timely_line[run].any()),
             )
 
 

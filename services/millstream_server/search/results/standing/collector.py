@@ -22,7 +22,7 @@ from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows, extractable
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.search.scan.unreadable_rows import needs_decoded_keys
-from millstream_server.search.standing.arrivals.ranges import LATE_MS, ArrivalRange
+from millstream_server.search.standing.arrivals.ranges import LATE_MS
 from millstream_server.search.terms.term import Term
 from millstream_server.storage.sealed.cached import NotCachedError
 
@@ -71,7 +71,6 @@ class StandingCollector(LineCollector):
         super().__init__(None)
         self._results = StandingResults(is_timely=request.standing.checks_arrivals)
         self._asked = request.standing
-        self._wrong_clocks = list(map(ArrivalRange.of, request.standing.wrong_clocks))
         # In a topic with spans, the arrival of the oldest row so far.
         self._first_arrival_ms: int | None = None
         # The queries that have counted all blocks so far.
@@ -90,8 +89,7 @@ class StandingCollector(LineCollector):
         self._results.is_timely = self._results.is_timely and are_timely(rows, events_ms)
         is_counted, times_ms = counted_times(rows.block, events_ms, self._asked)
         if is_counted[rows.rows].any():
-            shared = SharedWork(times_ms, self._wrong_clocks)
-            self._count(rows.take(is_counted[rows.rows]), shared)
+            self._count(rows.take(is_counted[rows.rows]), SharedWork(times_ms))
         if self._asked.has_spans:
             # No timestamp limits this scan, so it stops where all windows have probably begun.
             self._first_arrival_ms = rows.append_ms.item(0)

@@ -43,7 +43,6 @@ from millstream_server.search.scan.record_block import within
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from millstream_server.search.scan.unreadable_rows import needs_decoded_keys
-from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from millstream_server.search.standing.windows.tally_columns import (
     add_shifts,
     append_tally,
@@ -179,7 +178,6 @@ class _JointBlock:
                 query: own for query, own in counts.items() if not needs_decoded_keys(own.filter)
             }
         read_fields(self._rows, counts.values())
-        wrong_clocks = list(map(ArrivalRange.of, self._chunks[0].request.standing.wrong_clocks))
         # Only the queries that read the same chunks can share their hits.
         work: dict[tuple[int, ...], tuple[SelectedRows, SharedWork]] = {}
         size_bytes = 0
@@ -189,7 +187,7 @@ class _JointBlock:
             numbers = tuple(askers[query])
             if numbers not in work:
                 rows = self._rows.take(self._is_counted & np.isin(self._labels.codes, numbers))
-                work[numbers] = rows, SharedWork(self._times_ms, wrong_clocks)
+                work[numbers] = rows, SharedWork(self._times_ms)
             try:
                 count.add(*work[numbers])
             except Exception:  # noqa: BLE001 (the scans meet the same fault, and report it)

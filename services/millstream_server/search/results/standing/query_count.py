@@ -9,7 +9,7 @@ groups stops at a row, and leaves the earlier rows to a scan of its own.
 
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from itertools import chain, groupby
 from typing import NamedTuple
 
@@ -33,7 +33,6 @@ from millstream_server.logs.patterns.signatures import Signature, former_text, s
 from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.search.language.positions import Positions, everywhere
 from millstream_server.search.results.portions import stored_cells
-from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
 from millstream_server.search.results.standing.query_plan import plan_of
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.counted_cells import counted_table
@@ -42,7 +41,6 @@ from millstream_server.search.scan.counting.counter import Group, GroupCounter
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import within
 from millstream_server.search.scan.selected_rows import SelectedRows
-from millstream_server.search.standing.arrivals.ranges import ArrivalRange
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX, TimeShifts
 from millstream_server.search.standing.windows.tally_columns import add_shifts, append_tally
@@ -68,7 +66,6 @@ class _Hits(NamedTuple):
     """The rows of a block that count for a filter."""
 
     rows: Integers
-    has_old_lines: bool
     #: If the time ran out, the offset of the last row that was examined.
     last_offset: int | None
 
@@ -86,10 +83,9 @@ _FORMER_PATTERN = _FormerPatternField(PATTERN)
 class SharedWork:
     """What one query finds out about the rows of a block, and the others reuse."""
 
-    def __init__(self, times_ms: Integers, wrong_clocks: Sequence[ArrivalRange]) -> None:
+    def __init__(self, times_ms: Integers) -> None:
         #: The time at which each row of the block counts.
         self.times_ms = times_ms
-        self.old_lines = OldLines(len(times_ms), wrong_clocks)
         #: By their filter, positions and earliest time. Many rules differ only in their groups.
         self.hits: dict[tuple[ScanFilter, Positions, int], _Hits] = {}
         self._signatures: dict[int, Signature] = {}
@@ -153,18 +149,11 @@ class QueryCount:
         context = rows.context.for_side_work(self._is_late)
         self._times_ms = shared.times_ms
         key = self.filter, self.query.positions, self._tiers[0].start_ms
-        found = shared.hits.get(key) or self._find_hits(rows.within(context), shared.old_lines)
+        found = shared.hits.get(key) or self._find_hits(rows.within(context))
         if found.last_offset is not None:
             self._stop_at(found.last_offset)
         elif context.too_deep_offset is None:  # Each query must meet such a line itself.
             shared.hits[key] = found
-        if found.has_old_lines:
-            self._warn(
-                f"Some lines of {as_code(self._topic)} do not count, because their own time is "
-                f"more than {AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they "
-                "were imported, check the clock and the time zone of their source. If they are "
-                "events, set the topic's `search.mode=events`."
-            )
         if len(found.rows):
             self._count(SelectedRows(rows.block, found.rows, context), shared)
         if context.too_deep_offset is not None:
@@ -173,7 +162,7 @@ class QueryCount:
                 "are nested too deeply."
             )
 
-    def _find_hits(self, rows: SelectedRows, old_lines: OldLines) -> _Hits:
+    def _find_hits(self, rows: SelectedRows) -> _Hits:
         rows = rows.take(self._times_ms[rows.rows] >= self._tiers[0].start_ms)
         if self.query.positions is not everywhere:
             is_wanted = np.zeros(len(rows), bool)
@@ -182,10 +171,9 @@ class QueryCount:
             rows = rows.take(is_wanted)
         # The index can only save work on the rows that the stored fields leave open.
         if self._row_filter.is_open(rows).any() and not rows.block.may_match(self.filter):
-            return _Hits(rows.rows[:0], has_old_lines=False, last_offset=None)
+            return _Hits(rows.rows[:0], last_offset=None)
         matches, last_offset = self._row_filter.matches(rows)
-        is_old = old_lines.among(matches)
-        return _Hits(matches.rows[~is_old], bool(is_old.any()), last_offset)
+        return _Hits(matches.rows, last_offset)
 
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""

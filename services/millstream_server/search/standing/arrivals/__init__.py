@@ -1,1 +1,1 @@
-"""Recognizes late lines, wrong clocks and imports by the times at which lines arrive. No I/O."""
+"""Recognizes late lines and wrong clocks by the times at which lines arrive. No I/O."""

@@ -1,9 +1,9 @@
 """Recognizes the senders of one topic whose clocks are behind.
 
 Suppose that a host writes its local time, two hours behind UTC, without a zone. Its lines keep
-arriving with a lag of two hours. The lag of an import or a backlog shrinks instead, because hours
-of lines arrive within seconds. A lag that recurs, within ten seconds, therefore shows a wrong
-clock. From then on, the topic's lines with about that lag count when they arrive.
+arriving with a lag of two hours. The lag of a backlog shrinks instead, because hours of lines
+arrive within seconds. A lag that recurs, within ten seconds, therefore shows a wrong clock. From
+then on, the topic's lines with about that lag count when they arrive.
 """
 
 from collections import deque
@@ -74,8 +74,7 @@ class WrongClocks:
                     clock, seen_ms=max(clock.seen_ms, lines.last_arrival_ms)
                 )
                 return self.known[index]
-        is_lone = run.run_count == 1 and not run.is_stated
-        sighting = _Sighting(lines.last_arrival_ms, lines.lag_min_ms, is_lone)
+        sighting = _Sighting(lines.last_arrival_ms, lines.lag_min_ms, is_lone=run.run_count == 1)
         self._sightings.append(sighting)
         if not self._recurs(sighting):
             return None

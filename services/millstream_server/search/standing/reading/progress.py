@@ -152,7 +152,7 @@ class StandingProgress:
         return [
             (topic_id, backlog)
             for topic_id, times_ms in surveyed_ms.items()
-            for backlog in self.arrivals[topic_id].take_backlogs(min(times_ms))
+            if (backlog := self.arrivals[topic_id].take_backlog(min(times_ms)))
         ]
 
     def is_waiting(self, name: str, round_ms: int, patience_ms: int) -> bool:

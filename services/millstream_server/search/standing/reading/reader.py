@@ -4,6 +4,8 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from zlib import crc32
 
+from msgspec import msgpack
+
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest
@@ -144,8 +146,12 @@ class QueryReader:
         return self.diagnosis.supplied_fields(names) if names else set()
 
     def parsers_checksum(self) -> int:
-        """Return a number that changes with the parsers of the query's partitions."""
-        encoded = {partition.parsers.encoded for partition in self.coverage.partitions}
+        """Return a number that changes with the parsers that supply the query's fields."""
+        encoded = set()
+        for parsers in {partition.parsers for partition in self.coverage.partitions}:
+            pairs = zip(parsers.rules, parsers.compiled, strict=True)
+            rules = [rule for rule, own in pairs if self.diagnosis.supplied_fields(own.field_names)]
+            encoded.add(msgpack.encode(rules) if rules else b"")
         return crc32(b"".join(sorted(encoded)))
 
     def is_about_lines(self, warning: str) -> bool:

@@ -90,11 +90,11 @@ class StandingSeries:
 
     def window(self, end_ms: int) -> QueryWindow:
         """Return the window that ends at a multiple of the query's step."""
-        return self._between(self.grid.window_start_ms(end_ms), end_ms)
+        return self.between(self.grid.window_start_ms(end_ms), end_ms)
 
     def lookback(self, end_ms: int) -> QueryWindow:
         """Like ``window``, with the length ``lookback_ms``."""
-        return self._between(self.grid.lookback_start_ms(end_ms), end_ms)
+        return self.between(self.grid.lookback_start_ms(end_ms), end_ms)
 
     def is_loading(self, end_ms: int) -> bool:
         """True if a window waits for stored lines. This is much cheaper than ``window``."""
@@ -120,7 +120,14 @@ class StandingSeries:
         self.reader = None
         self.problems = (_NOT_STARTED,)
 
-    def _between(self, start_ms: int, end_ms: int) -> QueryWindow:
+    def filled_buckets(self) -> list[QueryWindow]:
+        """Return a window for each time bucket that has lines, the oldest first. The query's step
+        must be its window, so that all buckets have the same width."""
+        starts_ms = self.reader.buckets.starts_ms if self.reader else ()
+        return [self.window(start_ms + self.query.window_ms) for start_ms in starts_ms]
+
+    def between(self, start_ms: int, end_ms: int) -> QueryWindow:
+        """Return the lines between two borders of time buckets."""
         reader = self.reader
         if reader is None:
             return QueryWindow(start_ms, end_ms, {}, tuple(self.problems))
@@ -130,4 +137,7 @@ class StandingSeries:
         gaps: dict[str, WindowGap] = {}
         for gap in chain(self.problems, reader.coverage.gaps(start_ms, end_ms), [_CUT] * is_cut):
             gaps.setdefault(gap.kind, gap)
-        return QueryWindow(start_ms, end_ms, groups, tuple(gaps.values()), reader.has_overlaps)
+        has_unreadable = reader.unreadable.has_any(start_ms, end_ms)
+        return QueryWindow(
+            start_ms, end_ms, groups, tuple(gaps.values()), reader.has_overlaps, has_unreadable
+        )

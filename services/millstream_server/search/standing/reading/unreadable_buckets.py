@@ -30,6 +30,10 @@ class UnreadableBuckets:
             first = UnreadableRecord(topic, partition, each.offset, each.reason)
             self._add(each.start_ms, each.count, first)
 
+    def has_any(self, start_ms: int, end_ms: int) -> bool:
+        """Return True if there are records in a window."""
+        return any(start_ms <= time_ms < end_ms for time_ms in self._buckets)
+
     def warnings(self, since_ms: int) -> list[str]:
         """Return a warning if there are records from the start of a window on."""
         found = [own for start_ms, own in self._buckets.items() if start_ms >= since_ms]

@@ -52,6 +52,11 @@ class TimeBuckets:
         """True if some bucket has dropped groups."""
         return any(bucket.is_cut for bucket in self._buckets.values())
 
+    @property
+    def starts_ms(self) -> Sequence[int]:
+        """The starts of the buckets, in ascending order."""
+        return self._starts_ms
+
     def add(self, key: Key, tally: GroupTally) -> None:
         """Add lines that belong into one bucket."""
         start_ms = bucket_of(tally.first_ms, self.tiers)

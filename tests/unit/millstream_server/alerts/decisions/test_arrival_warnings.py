@@ -5,25 +5,25 @@ from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.arrival_warnings import ArrivalWarning, ArrivalWarnings
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
-from millstream_server.search.standing.arrivals.topic import ArrivalReport
+from millstream_server.search.standing.arrivals.topic import ClockReport
 from tests.fakes.alert_world import START_MS, World
 
 RULE = World().rule
 HOUR_MS = 3_600_000
 
 
-def warning(kind, lag_ms=2 * HOUR_MS, sender=""):
+def warning(lag_ms=2 * HOUR_MS, sender=""):
     lines = ArrivalRange(
         first_arrival_ms=START_MS, last_arrival_ms=START_MS, lag_min_ms=lag_ms, lag_max_ms=lag_ms
     )
-    return ArrivalWarning("logs.a", ArrivalReport(kind, lines), START_MS - lag_ms, sender)
+    return ArrivalWarning("logs.a", ClockReport(lines), sender)
 
 
-def kinds(*added, rule=RULE, readable=("logs.a",), now_ms=START_MS):
+def senders(*added, rule=RULE, readable=("logs.a",), now_ms=START_MS):
     warnings = ArrivalWarnings()
     for each in added:
         warnings.add(RULE, each)
-    return [each.report.kind for each in warnings.current(rule, readable, now_ms)]
+    return [each.sender for each in warnings.current(rule, readable, now_ms)]
 
 
 @pytest.mark.parametrize(
@@ -36,17 +36,11 @@ def kinds(*added, rule=RULE, readable=("logs.a",), now_ms=START_MS):
     ],
 )
 def test_a_warning_ends_with_time_and_with_the_permission_or_query_that_found_it(change):
-    assert (kinds(warning("behind")), kinds(warning("behind"), **change)) == (["behind"], [])
-
-
-def test_only_a_new_verdict_on_the_same_lines_replaces_the_warning_about_an_import():
-    doubtful = warning("doubtful_import")
-    assert kinds(doubtful, warning("behind")) == ["behind"]
-    assert kinds(doubtful, warning("backlog", 120_000)) == ["doubtful_import", "backlog"]
+    assert (senders(warning()), senders(warning(), **change)) == ([""], [])
 
 
 def test_each_sender_with_a_wrong_clock_has_one_warning():
-    assert len(kinds(*(warning("behind", sender=name) for name in "abab"))) == 2
+    assert senders(*(warning(sender=name) for name in "abab")) == ["b", "a"]
 
 
 @pytest.mark.parametrize(
@@ -61,4 +55,4 @@ def test_each_sender_with_a_wrong_clock_has_one_warning():
     ],
 )
 def test_the_error_of_a_clock_is_rounded(lag_ms, error):
-    assert f" are {error}, " in warning("behind" if lag_ms > 0 else "ahead", lag_ms).text
+    assert f" are {error}, " in warning(lag_ms).text

@@ -3,8 +3,14 @@
 import pytest
 
 from millstream.shared.units.formats import format_timestamp
-from millstream_server.alerts.decisions.backlogs import BacklogReplay, ReplayOutcome, may_matter
+from millstream_server.alerts.decisions.backlogs import (
+    BacklogReplay,
+    ReplayOutcome,
+    may_matter,
+    periods_to_replay,
+)
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange
+from millstream_server.search.standing.windows.model import QueryWindow, WindowGroup
 from tests.fakes.alert_world import START_MS, STEP_MS, World
 
 ARRIVAL_S = 1000
@@ -22,7 +28,7 @@ def deliver(world, times_s, *labels):
         lag_min_ms=(ARRIVAL_S - max(times_s)) * 1000,
         lag_max_ms=(ARRIVAL_S - min(times_s)) * 1000,
     )
-    replay = BacklogReplay(world.rule, backlog, STEP_MS)
+    replay = BacklogReplay(world.rule, backlog, backlog.times_ms, STEP_MS)
     with_backlog, without = ReplayOutcome(), ReplayOutcome()
     list(replay.run(world, with_backlog, world.traces))
     world.now_ms = arrival_ms - 1
@@ -59,6 +65,18 @@ def test_an_alert_that_timely_lines_continue_still_links_to_its_backlog():
 
 def test_a_backlog_is_judged_in_its_own_windows_and_not_as_one_burst():
     assert deliver(World(above=2), range(100, 800, 20)) == []
+
+
+@pytest.mark.parametrize(
+    ("window_h", "expected_h"),
+    [(1, [(11, 13), (30, 30), (9000, 9000)]), (24, [(11, 30), (9000, 9000)])],
+)
+def test_only_the_periods_with_matching_lines_are_replayed(window_h, expected_h):
+    hour_ms = 3_600_000
+    groups = [WindowGroup((), 1, 1, hour * hour_ms, hour * hour_ms) for hour in (11, 13, 30, 9000)]
+    buckets = [QueryWindow(0, 0, {(): group}) for group in groups]
+    periods = periods_to_replay(World(window_ms=window_h * hour_ms).rule, buckets)
+    assert [(each[0] / hour_ms, each[-1] / hour_ms) for each in periods] == expected_h
 
 
 def test_a_backlog_adds_to_the_timely_lines_of_other_senders():

@@ -179,7 +179,7 @@ def test_incomplete_windows_interrupt_no_pending_group_and_fire_only_with_eviden
     world.log(1)
     world.log(101)
     world.run(10)
-    world.gaps = (WindowGap("no_field", "a field is missing"),)
+    world.gaps = (WindowGap("unobserved", "some values are missing"),)
     assert world.run(110) == [("firing", "group", 105)]
 
 
@@ -187,7 +187,7 @@ def test_only_a_complete_window_resolves_an_alert_that_is_kept_firing():
     world = World(keep_firing_ms=60_000)
     world.log(1)
     world.run(40)
-    world.gaps = (WindowGap("no_field", "a field is missing"),)
+    world.gaps = (WindowGap("unobserved", "some values are missing"),)
     assert world.run(200) == []
     world.gaps = ()
     assert world.run(205) == [("resolved", "group", 205)]

@@ -572,7 +572,9 @@ def deliver_backlog(world, time_s, *texts):
     backlog = ArrivalRange(
         first_arrival_ms=now_ms, last_arrival_ms=now_ms, lag_min_ms=600_000, lag_max_ms=600_000
     )
-    replay = BacklogReplay(world.rule, backlog, STEP_MS, world.machine.state.undecided)
+    replay = BacklogReplay(
+        world.rule, backlog, backlog.times_ms, STEP_MS, world.machine.state.undecided
+    )
     outcome = ReplayOutcome()
     list(replay.run(world, outcome, world.traces))
     alerts = replay.missed(outcome, ReplayOutcome(), world.machine.state)

@@ -1,8 +1,6 @@
-"""Rules on real brokers: imports, mistakes, backtests, health and failovers."""
+"""Rules on real brokers: late lines, mistakes, backtests, health and failovers."""
 
 import json
-import subprocess
-import sys
 import threading
 import time
 import urllib.request
@@ -28,6 +26,7 @@ from millstream.testing import Cluster
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.alert_service_pb2_grpc import AlertServiceStub
 from millstream_server.alerts.decisions import machine, new_pattern, silence
+from millstream_server.alerts.decisions import rule as rule_module
 from millstream_server.alerts.delivery.payloads.text import iso_time
 from millstream_server.alerts.evaluator import backtest, pattern_names, publisher, rule_runner, term
 from millstream_server.search.standing.arrivals import clocks
@@ -204,31 +203,31 @@ def test_late_lines_notify_with_their_true_time_and_need_no_action(site, monkeyp
     assert len(firing["samples"]) == 2
     assert site.received(rule="unseen", status="firing")["pattern"] == "Disk is full"
     site.received(rule="errors", status="resolved")
-    [warning] = wait_until(lambda: site.admin.describe_alert("errors").warnings)
-    assert "arrived up to 10m late" in warning
-    assert not site.admin.describe_alert("unaffected").warnings
+    assert not site.admin.describe_alert("errors").warnings
     assert not site.finding("ALERT_LINES_LATE")
     assert len(site.webhook.accepted(status="firing")) == 2
 
 
-@pytest.mark.parametrize(("hours", "needs_action"), [(2, True), (48, False)])
-def test_only_the_rules_that_match_an_import_warn_about_it(site, monkeypatch, hours, needs_action):
+def test_late_lines_of_any_age_notify_once_for_each_group(site, monkeypatch):
     monkeypatch.setattr(arrivals, "_QUIET_MS", 500)
-    site.create("errors", "level=error", above=0)
-    site.create("unaffected", "level=fatal", above=0)
-    site.log(now_ms() - hours * HOUR_MS)
-    [warning] = wait_until(lambda: site.admin.describe_alert("errors").warnings)
-    assert "taken for an import" in warning
-    assert warning.endswith("This warning ends 15m after the last such line.")
-    assert ("(`errors`)" in site.finding("ALERT_LINES_LATE")) == needs_action
-
-    site.create("younger", "level=error", above=0)
-    site.create("infos", "level=info", above=0)
-    site.log(now_ms() - hours * HOUR_MS, level="info")
-    wait_until(lambda: site.admin.describe_alert("infos").warnings)
-    assert not site.evaluated("younger", 500).warnings
-    assert not site.admin.describe_alert("unaffected").warnings
-    assert not site.webhook.requests
+    site.create("errors", "level=error", above=1, window_ms=1000)
+    site.create("services", above=1, group_by=["service"], window_ms=1000)
+    site.create("coldest", statistic="min(degrees)", below=0, window_ms=1000)
+    site.create("unaffected", "level=error", above=2, window_ms=1000)
+    start_ms = now_ms() // 1000 * 1000
+    lags_ms = {"old": 400 * 24 * HOUR_MS, "daily": 48 * HOUR_MS, "shop": 70 * 60_000}
+    for service, lag_ms in lags_ms.items():
+        line = json.dumps({"level": "error", "service": service, "degrees": -len(service)})
+        for _ in range(2):
+            site.producer.send(site.topic, line.encode(), timestamp_ms=start_ms - lag_ms)
+    site.producer.flush()
+    times = {name: format_timestamp(start_ms - lag_ms + 250) for name, lag_ms in lags_ms.items()}
+    for service, time_text in times.items():
+        assert time_text in site.received(rule="services", group={"service": service})["summary"]
+    assert times["shop"] in site.received(rule="errors", status="firing")["summary"]
+    assert times["shop"] in site.received(rule="coldest", status="firing")["summary"]
+    site.received(rule="errors", status="resolved")
+    assert len(site.webhook.accepted(status="firing")) == 5
 
 
 @pytest.mark.parametrize(
@@ -324,33 +323,22 @@ def test_every_link_reaches_a_long_span_that_is_no_sample(site):
         assert 0 < firing.lines_since_ms <= start_ms
 
 
-def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):
-    monkeypatch.setattr(silence, "LATE_MS", 0)
+def test_the_late_lines_of_a_plain_producer_notify_and_name_their_time(site):
     site.create("errors", above=0)
-    site.create("quiet", kind="silence", group_by=["service"], window_ms=1000)
     site.create("novel", kind="new_pattern")
-    line = {"time": format_timestamp(now_ms() - 2 * HOUR_MS), "level": "error", "service": "old"}
-    path = tmp_path / "old.log"
-    path.write_text(json.dumps({**line, "message": "Disk is full"}) + "\n")
-    program = [sys.executable, "-m", "millstream_server.cli"]
-    servers = ["--bootstrap-servers", site.cluster.bootstrap_servers]
-    subprocess.run([*program, "produce", site.topic, "-f", path, *servers], check=True)
-    site.log(now_ms() - 2 * HOUR_MS, service="shipped")
-    assert not site.evaluated("quiet", 1500).firing
-    wait_until(lambda: {site.evaluated(name).state for name in ("errors", "novel")} == {"ok"})
-    assert not site.finding("ALERT_RULES_DOUBTFUL")
-    assert not site.webhook.requests
-
-    site.log(service="shop", message="Checkout of order 17 failed")
-    assert site.received(rule="quiet")["group"] == {"service": "shop"}
+    written = format_timestamp(now_ms() - 600_000)
+    site.log(time=written, message="Checkout of order 17 failed")
+    summary = site.received(rule="errors")["summary"]
+    assert summary.startswith(f"1 line in 5m, above 0 (a line is from {written}, and arrived 10m")
     novel = site.received(rule="novel")
     assert novel["pattern"] == "Checkout of order <*> failed"
     assert novel["link"].startswith("https://logs.example.com/#/logs?")
     [event] = wait_until(lambda: site.admin.list_alert_history("novel"))
-    assert (event.id, [sample.offset for sample in event.samples]) == (novel["id"], [2])
+    assert (event.id, [sample.offset for sample in event.samples]) == (novel["id"], [0])
 
 
-def test_a_rule_that_loses_its_parser_is_unknown_and_resolves_nothing(site):
+def test_a_rule_that_loses_its_parser_fails_and_resolves_nothing(site, monkeypatch):
+    monkeypatch.setitem(machine._PATIENCE_MS, "no_field", LIMIT_S * 1000)
     parser = Parser("own", topics=[site.topic], pattern="<ms>|<path>|<service>")
     site.admin.create_parser(parser)
     site.log(service="shop")
@@ -361,13 +349,59 @@ def test_a_rule_that_loses_its_parser_is_unknown_and_resolves_nothing(site):
 
     site.admin.delete_parser("own")
     wait_until(lambda: "no parser supplies `@route`, `ms`" in site.evaluated("slow").error)
-    assert site.evaluated("slow", 1000).state == "unknown"
-    wait_until(lambda: "(`slow`)" in site.finding("ALERT_RULES_DOUBTFUL"))
     wait_until(lambda: site.evaluated("busy").state == "ok")
+    machine._PATIENCE_MS["no_field"] = 0
+    assert "no parser supplies `@route`, `ms`" in site.received(kind="error")["summary"]
+    assert site.evaluated("slow").state == "failing"
+    assert "1 alert rule (`slow`)" in site.finding("ALERT_RULES_FAILING")
 
     site.admin.create_parser(parser)
-    wait_until(lambda: site.evaluated("slow").state == "firing")
-    assert len(site.webhook.requests) == 1
+    site.received(kind="error", status="resolved")
+    assert site.evaluated("slow").state == "firing"
+    assert len(site.webhook.accepted(kind="threshold")) == 1
+    site.admin.delete_parser("own")
+
+
+@pytest.mark.parametrize("has_lines", [True, False])
+def test_deleting_a_parser_of_other_lines_does_not_take_a_field_from_a_rule(site, has_lines):
+    site.admin.create_parser(Parser("other", topics=[site.topic], pattern="<ms>|<path>"))
+    if has_lines:  # The window has no line with the field.
+        site.log(now_ms() - 48 * HOUR_MS, ms=3)
+        site.log()
+    site.create("slow", "ms>500", above=0)
+    site.admin.delete_parser("other")
+    site.evaluated("slow", 1000)
+    wait_until(lambda: "no parser" not in site.evaluated("slow").error)
+    assert not site.webhook.requests
+
+
+def test_a_rule_fires_below_a_sum_and_resolves_with_new_orders(site, monkeypatch):
+    monkeypatch.setattr(rule_module, "LATE_MS", 500)
+    site.log(total=5, region="eu")
+    site.create("low", statistic="sum(total)", below=1000, window_ms=900_000)
+    site.create("gone", below=1, group_by=["region"], window_ms=1000)
+    low = site.received(rule="low", status="firing")
+    assert (low["kind"], low["value"], low["threshold"]) == ("below", 5, 1000)
+    assert low["summary"] == "sum(total) is 5 in 15m, below 1,000"
+    gone = site.received(rule="gone", status="firing")
+    assert (gone["group"], gone["summary"]) == ({"region": "eu"}, "0 lines in 1s, below 1")
+    assert site.admin.forget_alert_groups("gone", {"region": "eu"}) == 1
+    site.log(total=995)
+    resolved = site.received(rule="low", status="resolved")
+    assert resolved["summary"] == "sum(total) is 1,000 in 15m, no longer below 1,000"
+    assert site.admin.describe_alert("low").rule.below == 1000
+
+
+def test_a_backtest_finds_a_fall_but_not_the_time_before_the_first_line(site):
+    start_ms = now_ms() // 60_000 * 60_000 - 2 * HOUR_MS
+    for minute in range(125):
+        line = json.dumps({"total": 1 if 60 <= minute < 70 else 10}).encode()
+        site.producer.send(site.topic, line, timestamp_ms=start_ms + minute * 60_000)
+    site.producer.flush()
+    result = site.admin.test_alert(site.rule("low", statistic="sum(total)", below=30), since="3h")
+    [firing] = result.firings
+    assert (firing.value, result.peak_value) == (5, 5)
+    assert (firing.since_ms - start_ms) // 60_000 == 63
 
 
 def test_a_parser_that_disappears_during_a_decision_resolves_nothing(site, monkeypatch):
@@ -395,7 +429,7 @@ def test_a_parser_that_disappears_during_a_decision_resolves_nothing(site, monke
     assert len(site.webhook.requests) == 1
 
 
-def test_a_rule_whose_parser_stops_matching_is_unknown_and_resolves_nothing(site):
+def test_a_rule_whose_parser_stops_matching_resolves_nothing(site):
     def parser(pattern):
         return Parser("edited", topics=[site.topic], pattern=pattern)
 
@@ -406,10 +440,10 @@ def test_a_rule_whose_parser_stops_matching_is_unknown_and_resolves_nothing(site
 
     site.admin.apply_parsers([parser("<ms>;<path>")])
     wait_until(lambda: "no parser supplies `ms`" in site.evaluated("slow").error)
-    assert site.evaluated("slow", 1000).state == "unknown"
+    assert site.evaluated("slow", 1000).state == "firing"
 
     site.admin.apply_parsers([parser("<ms>|<route>")])
-    wait_until(lambda: site.evaluated("slow").state == "firing")
+    wait_until(lambda: not site.evaluated("slow").error)
     assert len(site.webhook.requests) == 1
     site.admin.delete_parser("edited")
 

@@ -176,8 +176,9 @@ def test_a_field_that_disappears_with_its_parser_during_a_failover_resolves_noth
     world.fail_over()
     world.parser_fields = set()
     world.unseen_fields = {"ms"}
-    assert "resolved" not in [sent[0] for sent in world.run(600)]
-    assert world.state() == "UNKNOWN"
+    assert [sent[:2] for sent in world.run(600)][-1] == ("firing", "failure")
+    assert "resolved" not in [sent.status for sent in world.sent]
+    assert world.state() == "FAILING"
 
 
 def test_a_stored_state_remembers_the_fields_of_parsers():
@@ -185,11 +186,12 @@ def test_a_stored_state_remembers_the_fields_of_parsers():
     world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-parser_fields.bin").read_bytes())
     world.unseen_fields = {"ms"}
     world.fail_over()
-    assert "resolved" not in [sent[0] for sent in world.run(600)]
-    assert world.state() == "UNKNOWN"
+    assert [sent[:2] for sent in world.run(600)][-1] == ("firing", "failure")
+    assert "resolved" not in [sent.status for sent in world.sent]
+    assert world.state() == "FAILING"
 
 
-@pytest.mark.parametrize(("checksum", "state"), [(7, "OK"), (8, "UNKNOWN")])
+@pytest.mark.parametrize(("checksum", "state"), [(7, "OK"), (8, "FAILING")])
 def test_a_stored_state_shows_whether_the_parsers_have_changed(checksum, state):
     world = World()
     world.stored = msgspec.msgpack.decode((GOLDEN / "state-1-parsers_checksum.bin").read_bytes())
@@ -211,7 +213,20 @@ def test_a_rule_stays_unknown_after_a_failover_until_a_line_has_its_field(unseen
     assert world.state() == state
 
 
-def test_a_change_of_the_parsers_does_not_affect_a_quiet_rule():
+def test_a_quiet_rule_fails_while_a_changed_parser_lacks_a_field_that_lines_had():
+    world = World()
+    world.parser_fields = {"ms"}
+    world.run(10)
+    world.fail_over()
+    world.unseen_fields = {"ms"}
+    assert world.run(100) == []
+    world.parsers_checksum = 8
+    assert world.run(600) == [("firing", "failure", 135)]
+    world.unseen_fields = set()
+    assert world.run(700) == [("resolved", "failure", 605)]
+
+
+def test_a_change_of_the_parsers_does_not_affect_a_field_that_no_line_has_had():
     world = World()
     world.parser_fields = {"ms"}
     world.unseen_fields = {"ms"}

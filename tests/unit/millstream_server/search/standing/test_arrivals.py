@@ -1,18 +1,16 @@
-"""Wrong clocks count on arrival, backlogs are handed to the rules, and imports only warn."""
+"""Wrong clocks count on arrival, and all other late lines are handed to the rules."""
 
 import asyncio
 from unittest.mock import Mock
 
 import pytest
 
-from millstream.shared.units.formats import format_timestamp
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.clock.timeline import ClockJump
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.standing_scan_pb2 import UntimelyRun
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.arrivals.topic import (
-    ArrivalReport,
     TopicArrivals,
     TopicArrivalState,
 )
@@ -52,7 +50,7 @@ class Topic:
             for topic_id, backlog in self.leaders.queries.take_backlogs():
                 self.backlogs.append(backlog)
                 self.leaders.queries.arrivals(topic_id).note_judged(backlog)
-            self.reports += partition.arrivals.take_reports()
+            self.reports += partition.arrivals.take_reports(now_ms)
         return outcome(self.series.window(now_ms))
 
     async def fail_over(self):
@@ -71,7 +69,7 @@ def topic(leaders):
 @pytest.mark.parametrize("lag_ms", [90_000, 5 * MINUTE_MS, 2 * HOUR_MS, 30 * YEAR_MS])
 async def test_a_clock_that_is_behind_counts_on_arrival_also_after_a_failover(topic, lag_ms):
     assert await topic.tick(20, lag_ms, 0) == (24,)
-    assert (topic.reports[-1].kind, topic.reports[-1].clock_lag_ms) == ("behind", lag_ms)
+    assert topic.reports[-1].lag_ms == lag_ms
     [first_lines] = topic.backlogs
     [clock] = topic.series.reader.coverage.partitions[0].arrivals.slow_clocks
     assert first_lines.first_arrival_ms == START_MS + 3000
@@ -85,7 +83,7 @@ async def test_a_clock_that_is_behind_counts_on_arrival_also_after_a_failover(to
 @pytest.mark.parametrize("ahead_ms", [2 * MINUTE_MS, 2 * HOUR_MS, 9000 * YEAR_MS])
 async def test_a_line_from_the_future_counts_on_arrival_and_never_again(topic, leaders, ahead_ms):
     assert await topic.tick(1, -ahead_ms) == (1,)
-    assert [(each.kind, each.clock_lag_ms) for each in topic.reports] == [("ahead", -ahead_ms)]
+    assert [each.lag_ms for each in topic.reports] == [-ahead_ms]
     lines = topic.series.newest_lines(topic.series.window(leaders.now_ms), ())
     assert len(await leaders.queries.read_lines(lines, LIMIT_S)) == 1
     await topic.fail_over()
@@ -98,28 +96,27 @@ async def test_a_sender_with_few_lines_shows_its_wrong_clock_by_the_second(topic
     for expected in (0, 0, 1):
         assert await topic.tick(1, YEAR_MS) == (expected,)
         await topic.tick(15)
-    assert len(topic.backlogs) == 1
+    assert len(topic.backlogs) == 2
 
 
-async def test_a_wrong_clock_in_the_text_of_timely_records_counts(topic, leaders):
-    for _ in range(20):
-        topic.send(0, line={"time": format_timestamp(leaders.now_ms - 3 * HOUR_MS)})
-        counted = await topic.tick()
-    assert (counted, topic.backlogs) == ((12,), [])
+def test_the_times_that_an_older_leader_finds_in_texts_are_no_backlog():
+    arrivals = arrivals_after_jump(jumps=())
+    lines = {"first_arrival_ms": START_MS, "last_arrival_ms": START_MS}
+    lags = {"lag_min_ms": HOUR_MS, "lag_max_ms": HOUR_MS}
+    arrivals.observe([UntimelyRun(range=lines | lags, run_count=1, is_stated=True)], START_MS)
+    assert arrivals.take_backlog(START_MS + MINUTE_MS) is None
 
 
-async def test_a_backlog_is_due_once_when_it_has_reached_the_present(topic, leaders, monkeypatch):
+async def test_a_backlog_is_due_once_when_its_lines_pause(topic, leaders, monkeypatch):
     monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 16)
     leaders.is_late = lambda: True
     await topic.tick(1, 3 * HOUR_MS, 2 * HOUR_MS)
-    await topic.tick(4)
     assert topic.backlogs == []
     await topic.tick(1, HOUR_MS, 3 * MINUTE_MS)
     await topic.fail_over()
     await topic.tick(3)
     [backlog] = topic.backlogs
     assert (backlog.lag_min_ms, backlog.lag_max_ms) == (3 * MINUTE_MS, 3 * HOUR_MS)
-    assert topic.reports[-1] == ArrivalReport("backlog", backlog)
     await topic.fail_over()
     await topic.tick(3)
     assert topic.backlogs == [backlog]
@@ -129,32 +126,42 @@ async def test_a_backlog_is_due_once_when_it_has_reached_the_present(topic, lead
     ("oldest_ms", "newest_ms"),
     [(48 * HOUR_MS, 0), (5 * HOUR_MS, HOUR_MS), (YEAR_MS, YEAR_MS - 30 * MINUTE_MS)],
 )
-async def test_an_import_is_neither_a_backlog_nor_a_clock_but_warns(topic, oldest_ms, newest_ms):
+async def test_an_old_file_is_one_backlog_and_no_clock(topic, oldest_ms, newest_ms):
     lags_ms = range(oldest_ms, newest_ms, (newest_ms - oldest_ms) // 200)
     for start in range(0, len(lags_ms), 20):
         assert await topic.tick(1, *lags_ms[start : start + 20]) == (0,)
     await topic.tick(15)
-    assert (topic.backlogs, topic.leaders.queries.arrival_states()) == ([], {})
-    [report] = topic.reports
-    assert report.kind == ("import" if newest_ms > 14 * HOUR_MS else "doubtful_import")
-    assert report.lines.lag_max_ms - report.lines.lag_min_ms <= 14 * HOUR_MS
+    [backlog] = topic.backlogs
+    assert (backlog.lag_min_ms, backlog.lag_max_ms) == (lags_ms[-1], oldest_ms)
+    assert not topic.reports
 
 
-@pytest.mark.parametrize(
-    ("lag_ms", "kind"),
-    [(20 * MINUTE_MS, "backlog"), (2 * HOUR_MS, "doubtful_import"), (15 * HOUR_MS, "import")],
-)
-async def test_a_single_burst_is_a_backlog_if_it_is_less_than_an_hour_late(topic, lag_ms, kind):
+@pytest.mark.parametrize("lag_ms", [20 * MINUTE_MS, 70 * MINUTE_MS, 15 * HOUR_MS, YEAR_MS])
+async def test_a_single_burst_is_a_backlog_however_late_it_is(topic, lag_ms):
     await topic.tick(1, lag_ms, lag_ms, lag_ms)
     await topic.tick(5)
-    assert [report.kind for report in topic.reports] == [kind]
-    assert len(topic.backlogs) == (kind == "backlog")
+    assert [backlog.lag_max_ms for backlog in topic.backlogs] == [lag_ms]
+
+
+def test_late_lines_join_one_backlog_while_the_rules_are_busy():
+    arrivals = arrivals_after_jump(jumps=())
+    taken = []
+    for number in range(10):
+        now_ms = START_MS + number * MINUTE_MS
+        lines = {"first_arrival_ms": now_ms, "last_arrival_ms": now_ms}
+        lags = dict.fromkeys(("lag_min_ms", "lag_max_ms"), (number + 1) * HOUR_MS)
+        arrivals.observe([UntimelyRun(range=lines | lags, run_count=1)], now_ms)
+        taken.append(arrivals.take_backlog(now_ms + MINUTE_MS))
+    assert taken[4:] == [None] * 6
+    arrivals.note_judged(taken[0])
+    rest = arrivals.take_backlog(now_ms + MINUTE_MS)
+    assert (rest.lag_min_ms, rest.lag_max_ms) == (5 * HOUR_MS, 10 * HOUR_MS)
 
 
 async def test_a_file_that_is_imported_again_and_again_is_no_clock(topic):
     for tick in range(20):
         assert await topic.tick(1, YEAR_MS + tick * STEP_MS) == (0,)
-    assert topic.leaders.queries.arrival_states() == {}
+    assert not topic.series.reader.coverage.partitions[0].arrivals.slow_clocks
 
 
 async def test_a_clock_ends_after_hours_without_lines(topic, leaders):

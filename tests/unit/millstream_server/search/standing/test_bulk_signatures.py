@@ -4,7 +4,7 @@ from collections import Counter
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.formats.table import FORMATS
-from millstream_server.search.results.standing import old_lines, query_count
+from millstream_server.search.results.standing import query_count
 from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
@@ -32,7 +32,6 @@ async def counts_by_signature(values, sealed_in=None):
 
 
 async def test_signatures_in_bulk_equal_those_of_single_lines(monkeypatch):
-    monkeypatch.setattr(old_lines, "stated_age_ms", lambda *_: 0)
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda _: False)
     values = [sample.text.encode() for row in FORMATS for sample in row.samples]
     values += [b"", b'{"service": ["a"], "message": "%b"}' % (b"long text " * 99)]

@@ -176,12 +176,12 @@ def test_usual_chunks_need_no_scan_of_their_own(monkeypatch, count):
 @pytest.mark.parametrize("counting_s", [-1, 1e9])
 def test_a_warning_in_a_bundle_concerns_only_its_own_chunk(monkeypatch, counting_s):
     monkeypatch.setattr(joint_count, "_COUNTING_S", counting_s)
-    bundled = [lines_task("new", b"disk n=2"), lines_task("old", b"2001-01-01T00:00:00Z disk n=1")]
-    new, old = run_task(pb.ScanTask(bundled=bundled)).bundled
-    assert (counts(new), counts(old)) == ([1, 1, 1, 1], [0, 0, 0, 0])
-    assert (new.response.standing.is_timely, old.response.standing.is_timely) == (True, False)
-    assert not new.response.standing.results[0].warnings
-    assert "Some lines of `old` do not count" in old.response.standing.results[0].warnings[0]
+    bundled = [lines_task("new", b"disk n=2"), lines_task("deep", b'{"n":' * 100_000)]
+    new, deep = run_task(pb.ScanTask(bundled=bundled)).bundled
+    assert counts(new) == [1, 1, 1, 1]
+    assert not any(result.warnings for result in new.response.standing.results)
+    warnings = [text for result in deep.response.standing.results for text in result.warnings]
+    assert "Some lines of `deep` were searched as plain text" in warnings[0]
 
 
 def test_each_chunk_of_a_bundle_is_read_with_its_own_parsers():

@@ -1,12 +1,9 @@
 """Which lines a standing query counts, and what it reports about them."""
 
-from datetime import UTC, datetime
-
 import pytest
 
 from millstream.record import build_batch
 from millstream.shared.units.formats import format_timestamp
-from millstream_server.search.results.standing.old_lines import stated_age_ms
 from tests.fakes.standing_cluster import START_MS, outcome
 from tests.fakes.stored_batches import placed
 from tests.waiting import LIMIT_S
@@ -24,38 +21,13 @@ async def test_a_late_line_changes_only_the_windows_that_hold_it(leaders):
     assert outcome(series.window(second_ms)) == (1,)
 
 
-async def test_imported_lines_do_not_count_whatever_their_records_timestamps(leaders):
+async def test_a_line_counts_at_its_records_timestamp_whatever_its_text_says(leaders):
     log, series = leaders.add_partition(), leaders.put()
     old, live = ({"time": format_timestamp(ms)} for ms in (START_MS - HOUR_MS, START_MS - 1))
     log.append(START_MS - HOUR_MS, old)
     log.append(START_MS, old, live)
-    assert outcome(series.window(await leaders.tick())) == (1,)
-    assert "do not count" in series.warnings[0]
-    await leaders.tick(HOUR_MS)
+    assert outcome(series.window(await leaders.tick())) == (2,)
     assert series.warnings == []
-
-
-@pytest.mark.parametrize(
-    ("line", "expected"),
-    [
-        ("2026-12-01T11:54:00Z failed", True),
-        ("2026-12-01T11:56:00Z failed", False),
-        ("2026-12-01T04:00:00-08:00 failed", False),
-        ("2026-12-01 01:00:00 a local time", False),
-        ("2026-12-01 06:00:00 CST in Chicago", False),
-        ("2026-12-01 20:00:00 CST in Shanghai", False),
-        ("2026-12-01 20:00:00 PST in Manila", False),
-        ("2026-11-30 12:00:00 failed", True),
-        ("01/12/2026 12:00:00 the day is first", False),
-        ("Nov 20 12:00:00 web sshd[1]: failed", True),
-        ('{"time":"0001-01-01T00:00:00Z"}', False),
-        ("the key expired at 2020-01-01T00:00:00Z", False),
-        ("", False),
-    ],
-)
-def test_a_line_is_old_only_if_every_reading_of_its_time_is(line, expected):
-    noon_ms = int(datetime(2026, 12, 1, 12, tzinfo=UTC).timestamp()) * 1000
-    assert bool(stated_age_ms(line.encode(), noon_ms)) == expected
 
 
 async def test_the_lookback_has_the_last_time_of_a_silent_group(leaders):

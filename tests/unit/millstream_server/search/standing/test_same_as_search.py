@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.search.results.standing import arrivals, collector, old_lines, query_count
+from millstream_server.search.results.standing import arrivals, collector, query_count
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.service import past_series
 from millstream_server.search.standing.windows import grid
@@ -33,10 +33,8 @@ def use_small_limits(random, monkeypatch):
     monkeypatch.setattr(collector, "RESPONSE_BYTES", random.choice((300, 1 << 20)))
     monkeypatch.setattr(query_count, "_LABELS_MAX", random.choice((24, 4000)))
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda *_: random.random() < 0.03)
-    # The samples of the log formats have fixed dates, which a search ignores.
     # A search knows only timestamps, whereas a standing query counts wrong clocks on arrival.
     monkeypatch.setattr(arrivals, "_lags_ms", lambda arrivals_ms, _: 0 * arrivals_ms)
-    monkeypatch.setattr(old_lines, "stated_age_ms", lambda *_: 0)
 
 
 def random_rule(random, records):

@@ -61,12 +61,12 @@ async def test_a_span_that_is_delayed_after_its_end_is_a_backlog(spans):
     assert (backlog.lag_min_ms, backlog.lag_max_ms) == (5 * MINUTE_MS, 5 * MINUTE_MS)
 
 
-@pytest.mark.parametrize(("lag_ms", "kind"), [(2 * HOUR_MS, "behind"), (-2 * HOUR_MS, "ahead")])
-async def test_the_long_spans_of_a_wrong_clock_count_on_arrival(spans, lag_ms, kind, monkeypatch):
+@pytest.mark.parametrize("lag_ms", [2 * HOUR_MS, -2 * HOUR_MS])
+async def test_the_long_spans_of_a_wrong_clock_count_on_arrival(spans, lag_ms, monkeypatch):
     monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 16)
     assert await spans.tick(20, lag_ms) == (12,)
     report = spans.reports[-1]
-    assert (report.kind, report.clock_lag_ms) == (kind, lag_ms)
+    assert report.lag_ms == lag_ms
     await spans.fail_over()
     assert await spans.tick(1, lag_ms) == (12,)
     assert len(await spans.samples()) == 3

@@ -12,6 +12,7 @@ from millstream import (
     Admin,
     AlertRule,
     InvalidRequestError,
+    MillstreamError,
     Producer,
     QuerySyntaxError,
     ResourceAlreadyExistsError,
@@ -94,6 +95,31 @@ def test_the_list_and_the_history_name_a_new_exception(run, address, admin):
     wait_until(lambda: "pattern=KeyError @ pay (api.py)" in run("history raised"))
     assert "raised: KeyError @ pay (api.py)" in run("list")
     admin.delete_topics(["logs.api"])
+
+
+def test_a_rule_below_a_sum_is_created_tested_exported_and_applied(run, admin):
+    run("create low logs.shop --stats 'sum(total)' --below 9007199254740993 --by shop")
+    rule = admin.describe_alert("low").rule
+    assert (rule.kind, rule.below, rule.above) == ("below", 2**53 + 1, None)
+    assert "sum(total) < 9007199254740993 in 5m by shop" in run("describe low")
+    assert "The rule would" in run("test low --since 1h --above 5")
+    assert "The lowest value was 0." in run("test draft logs.shop --since 1h --below 1")
+    exported = run("export")
+    assert "below: 9007199254740993" in exported
+    assert "rule low unchanged" in run("apply FILE", exported)
+    assert "exactly one" in run("create both logs.shop --above 1 --below 5", succeeds=False)
+    with pytest.raises(InvalidRequestError, match="other kinds cannot have it"):
+        admin.apply_alerts([AlertRule("both", ["logs.shop"], above=1, below=5)])
+
+
+def test_a_rule_with_below_waits_until_every_broker_can_evaluate_it():
+    with (
+        Cluster(metadata_version_max=17) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        with pytest.raises(MillstreamError, match="rules with below need metadata version 18"):
+            admin.apply_alerts([AlertRule("low", ["logs.*"], below=1)])
+        assert not admin.list_alerts()
 
 
 def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, admin, webhook):
@@ -277,7 +303,7 @@ def test_a_file_is_applied_once_and_prunes_only_its_own_rules(run, admin):
     [
         (FILE + "- {name: a, topics: b, above: 1, query: '('}", "rule a: query: "),
         (FILE + "- {name: a, topics: b, abov: 1}", "unknown field `abov`"),
-        (FILE + "- {name: a, topics: b, new_pattern: true}", "above, silence, newPattern, lag"),
+        (FILE + "- {name: a, topics: b, new_pattern: true}", "above, below, silence, newPattern"),
         ("rule: []", "the valid keys are source, destinations, rules"),
         (FILE + "- {name: a, topics: b}", "exactly one of above"),
         (FILE + "- {name: a, topics: b, above: 1, to: '$URL'}", "the name of a destination"),
@@ -333,7 +359,7 @@ def test_describe_names_the_command_that_forgets_a_silent_service(run, admin, ad
         "quiet service=mail service=shop": "only once",
         "quiet host=shop": "fields of the rule quiet: service",
         "quiet service=mail": "expects no such group",
-        "errors service=shop": "not a silence rule",
+        "errors service=shop": "not a silence or below rule",
     }.items():
         assert error in " ".join(run(f"forget {arguments}", succeeds=False).split())
     assert "would make" in run("forget quiet service=shop --dry-run")
