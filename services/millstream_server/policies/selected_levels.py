@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from millstream_server.logs.fields.spelling.level_spellings import RANKS_BY_SPELLING
 from millstream_server.logs.formats.level_names import LEVELS, standard_name
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
 from millstream_server.search.language.parser import parse_query
@@ -45,5 +46,7 @@ def _may_match(term: Term, level: str) -> bool:
 def _levels_of(leaf: Term) -> list[str]:
     """Return the levels that a term accepts, or none if it is about something else."""
     if isinstance(leaf, OwnValueTerm | ValueTerm) and leaf.field.is_level:
-        return [level for level in _NAMES if leaf.text_test.accepts(level)]
+        # Patterns and numbers test a level as it was written, as in `level~err` and `level>=50`.
+        ranks = {rank for text, rank in RANKS_BY_SPELLING.items() if leaf.text_test.accepts(text)}
+        return [_NAMES[rank] for rank in sorted(ranks)]
     return []
