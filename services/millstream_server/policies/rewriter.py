@@ -1,5 +1,6 @@
 """Runs the tasks of policies in a worker, with the schemas of their records."""
 
+import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -16,6 +17,10 @@ from millstream_server.policies.rewriting.messages import (
 from millstream_server.schemas.decoding.registry import RegistryNeeded
 from millstream_server.schemas.decoding.supply import supplied
 
+# A worker that takes longer is replaced. Its exit is noticed at once, and it waits for nothing, so
+# this limit only ends a computation. A line of 8 MiB with nothing but passwords takes minutes, and
+# under a shorter limit, its retries would occupy one worker after another.
+_TASK_TIMEOUT_S = 600
 _decode_outcome = msgpack.Decoder(RewriteOutcome).decode
 
 
@@ -29,7 +34,12 @@ class Rewriter:
 
     async def rewrite(self, requests: Sequence[RewriteRequest]) -> list[RewriteResult]:
         """Return the result of each request. Raises ServiceError if the worker fails."""
-        return (await supplied(partial(self._attempt, requests), self._registry())).results
+        try:
+            async with asyncio.timeout(_TASK_TIMEOUT_S):
+                return (await supplied(partial(self._attempt, requests), self._registry())).results
+        except TimeoutError:
+            problem = f"the worker took more than {_TASK_TIMEOUT_S} seconds"
+            return [RewriteResult(problem=problem)] * len(requests)
 
     async def _attempt(
         self, requests: Sequence[RewriteRequest], revision: int, registry: bytes

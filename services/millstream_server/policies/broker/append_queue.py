@@ -39,9 +39,6 @@ from millstream_server.storage.model.appends import IncomingBatch
 # These limit the worker's memory. The batches may be compressed, so their records count too.
 _TASK_BYTES_MAX = 1024 * 1024
 _TASK_RECORDS_MAX = 8192
-# A worker that takes longer is replaced, and the senders retry. A line of 8 MiB that has nothing
-# but passwords takes minutes, and its retry would take as long.
-_TASK_TIMEOUT_S = 600
 # After a task that took this long, the queue is searched for retries of its appends.
 _SLOW_TASK_S = 1.0
 # The longest time for which an append waits for those of other senders.
@@ -152,13 +149,9 @@ class AppendQueue:
 
     async def _results(self, requests: Sequence[RewriteRequest]) -> list[RewriteResult]:
         try:
-            async with asyncio.timeout(_TASK_TIMEOUT_S):
-                return await self._rewriter.rewrite(requests)
+            return await self._rewriter.rewrite(requests)
         except ServiceError as error:
-            problem = error.message
-        except TimeoutError:
-            problem = f"the worker took more than {_TASK_TIMEOUT_S} seconds"
-        return [RewriteResult(problem=problem)] * len(requests)
+            return [RewriteResult(problem=error.message)] * len(requests)
 
     def _take(self, waiting: _WaitingAppend, result: RewriteResult) -> ServiceError | None:
         """Give an append its new batches, or return the error that rejects it."""

@@ -1,6 +1,5 @@
 """Connects policies to a broker."""
 
-import asyncio
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING
 
@@ -24,12 +23,11 @@ from millstream_server.policies.definitions import current_rules
 from millstream_server.policies.dropped_errors import error_findings
 from millstream_server.policies.mask_checks import messages as mask_checks
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
-from millstream_server.policies.records import PlainRecord, failure_of, rewritten_records
+from millstream_server.policies.records import PlainRecord, rewritten_records
 from millstream_server.policies.rewriter import Rewriter
 from millstream_server.policies.rewriting.messages import (
     WORKER_MODULE,
     PolicyRule,
-    RewriteResult,
     RewriteWorkers,
     RuleCount,
     SplitStage,
@@ -52,7 +50,6 @@ _PREVIEW_NICENESS = 10
 _PREVIEW_IDLE_S = 60
 # A long line travels to the worker as one batch.
 _LINE_BYTES_MAX = 15 * 1024 * 1024
-_LINE_TIMEOUT_S = 60
 
 
 class BrokerPolicies:
@@ -152,12 +149,7 @@ class BrokerPolicies:
         rules = replace(self._rules_of(topic_id), split_stage=SplitStage.WHOLE)
         records = [PlainRecord(*line)]
         counts: list[RuleCount] = []
-        try:
-            async with asyncio.timeout(_LINE_TIMEOUT_S):
-                [stored] = await rewritten_records(self._rewriter, rules, records, counts.extend)
-        except TimeoutError:
-            problem = f"the worker took more than {_LINE_TIMEOUT_S} seconds"
-            raise failure_of(RewriteResult(problem=problem)) from None
+        [stored] = await rewritten_records(self._rewriter, rules, records, counts.extend)
         # The leader counts nothing, because it finds nothing left to change in the pieces.
         self.counters.add(rules, counts)
         if any(count.rejected_count for count in counts):

@@ -12,6 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.broker.state.partition import Role
 from millstream_server.logs.ingestion.whole_lines import WholeLine
+from millstream_server.policies import rewriter
 from millstream_server.policies.broker import append_queue
 from millstream_server.policies.rewriting.worker import run_task
 from millstream_server.runtime.rpc.callers import CHECKED_LINES
@@ -182,6 +183,18 @@ async def test_a_write_is_rejected_for_a_retry_if_the_worker_fails(node, worker)
     assert node.scrape("millstream_policy_failed_appends_total") == 1
     await produce(node, topic_id, b"ann@example.org")
     assert await stored(node, topic_id) == [(0, b"MASKED-pii")]
+
+
+async def test_appends_and_long_lines_have_the_same_time_limit(node, worker, monkeypatch):
+    monkeypatch.setattr(rewriter, "_TASK_TIMEOUT_S", 0)
+    topic_id = await node.lead("logs")
+    worker.is_running.clear()
+    result = await produce(node, topic_id, b"ann@example.org")
+    with pytest.raises(ServiceError, match="took more than 0 seconds") as caught:
+        await node.app.policies.apply_to_line(topic_id, WholeLine(None, b"ann@example.org", []))
+    assert (result.error, result.message) == (reason("UNAVAILABLE"), caught.value.message)
+    assert caught.value.reason is Reason.UNAVAILABLE
+    assert await stored(node, topic_id) == []
 
 
 async def test_a_broker_that_loses_the_partition_during_the_wait_stores_nothing(node, worker):
