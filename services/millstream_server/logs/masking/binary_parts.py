@@ -65,21 +65,14 @@ class BinaryMask:
         like a long integer, so this also reads the format of a part that has such bytes."""
         if any(hint.search(joined) for hint in self._text_hints):
             return True
-        return self._has_card_hint(joined) and any(self._may_have_card(part, 0) for part in parts)
+        return self._has_card_hint(joined) and any(
+            cards or level == _SCREENED_LEVELS_MAX
+            for part in parts
+            for level, cards in self._cards_by_level(part)
+        )
 
     def _has_card_hint(self, data: bytes) -> bool:
         return bool(self._card_hint and self._card_hint.search(data))
-
-    def _may_have_card(self, data: bytes, level: int) -> bool:
-        if not self._has_card_hint(data):
-            return False
-        if level == _SCREENED_LEVELS_MAX:
-            return True
-        contents = contents_of(data, is_nested=level > 0)
-        return contents is not None and (
-            any(cards_among(data, contents))
-            or any(self._may_have_card(data[at:end], level + 1) for at, end in contents.strings)
-        )
 
     def has_hidden_secret(self, data: bytes) -> bool:
         """True if the data has a secret or its name, which masking it as text may miss."""
@@ -98,15 +91,20 @@ class BinaryMask:
     def irreplaceable_in(self, data: bytes) -> Iterator[Finding]:
         """Yield the findings that overwriting cannot remove: names of secrets, and integers."""
         yield from self._names_in(data)
-        yield from self._cards_in(data, 0)
+        for _, cards in self._cards_by_level(data):
+            yield from cards
 
-    def _cards_in(self, data: bytes, level: int) -> Iterator[Finding]:
+    def _cards_by_level(
+        self, data: bytes, offset: int = 0, level: int = 0
+    ) -> Iterator[tuple[int, list[Finding]]]:
+        """Yield the level and the card numbers of the data, and then of each nested string. Data
+        without a hint or a format is skipped."""
         if level == _LEVELS_MAX or not self._has_card_hint(data):
             return
         if contents := contents_of(data, is_nested=level > 0):
-            yield from cards_among(data, contents)
+            yield level, shifted(list(cards_among(data, contents)), offset)
             for start, end in contents.strings:
-                yield from shifted(list(self._cards_in(data[start:end], level + 1)), start)
+                yield from self._cards_by_level(data[start:end], offset + start, level + 1)
 
     def _names_in(self, data: bytes) -> Iterator[Finding]:
         """Yield the names of secrets whose values cannot be located."""
