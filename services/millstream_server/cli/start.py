@@ -27,6 +27,9 @@ def main() -> int:
     collect_garbage_rarely()  # before the imports, which create many objects and no garbage
     skip_first_collection()
     _buffer_stdout()
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # The locale's encoding may lack a character, and JSON and YAML are UTF-8 in every locale.
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
     code = _run()
     if terminated:
         sys.stdout.flush()

@@ -1,5 +1,6 @@
 """The script ``millstream``: missing libraries of the command line, and SIGTERM."""
 
+import os
 import signal
 import subprocess
 import sys
@@ -51,6 +52,24 @@ def test_sigterm_stops_a_command_cleanly() -> None:
         process.terminate()
         assert process.stdout.read() == b"closed\n"
     assert process.returncode == -signal.SIGTERM
+
+
+_ACCENTED = """
+import importlib.metadata, sys
+importlib.metadata.version = lambda _: "caf\\xe9"
+from millstream_server.cli.start import main
+sys.exit(main())
+"""
+
+
+def test_text_is_printed_as_utf_8_in_an_ascii_locale() -> None:
+    done = subprocess.run(
+        [sys.executable, "-c", _ACCENTED, "--version"],
+        env=os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONIOENCODING": ""},
+        capture_output=True,
+        check=False,
+    )
+    assert (done.returncode, done.stdout, done.stderr) == (0, "café\n".encode(), b"")
 
 
 SHORT_WRITES = """
