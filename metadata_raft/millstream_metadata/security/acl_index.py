@@ -16,10 +16,9 @@ from millstream_metadata.security.log_topics import (
     ClusterLogTopics,
     enclosing_prefix,
 )
-from millstream_metadata.security.principals import GROUP_PREFIX, NO_GROUPS, WILDCARD
+from millstream_metadata.security.principals import EVERYONE, GROUP_PREFIX, NO_GROUPS, WILDCARD
 from millstream_metadata.security_state import USER_PREFIX, Acl
 
-_EVERYONE = USER_PREFIX + WILDCARD
 # A user's DENY rules are indexed a second time, under this prefix and the folded name.
 _ALIAS_PREFIX = "Alias:"
 _TOPIC, _CLUSTER = pb.ACL_RESOURCE_TYPE_TOPIC, pb.ACL_RESOURCE_TYPE_CLUSTER
@@ -115,7 +114,7 @@ class AclIndex:
             owners += (_ALIAS_PREFIX + name for name in names)
         if groups:
             owners += (GROUP_PREFIX + group for group in sorted(groups & self.groups))
-        return *owners, _EVERYONE
+        return *owners, EVERYONE
 
     def _own_rule(
         self, owners: tuple[str, ...], host: str, operation: int, resource_type: int, name: str

@@ -19,12 +19,18 @@ ADMIN_NAME = "millstream-admin"
 NODE_NAME = "millstream-node"
 #: Stands for all principals, hosts or resources in an ACL.
 WILDCARD = "*"
+EVERYONE = USER_PREFIX + WILDCARD
 TEXT_BYTES_MAX = 255
 
 
 def principal_text(name: str) -> str:
     """Return ``User:NAME``. The name of an anonymous caller is empty."""
     return USER_PREFIX + (name or ANONYMOUS_NAME)
+
+
+def principals_of_user(name: str) -> tuple[str, str]:
+    """Return the principals whose ACLs a password or a token gets from its user name."""
+    return USER_PREFIX + name, EVERYONE
 
 
 def is_plain_text(text: str) -> bool:

@@ -8,7 +8,7 @@ from millstream_metadata import security_records as records
 from millstream_metadata.security import acls, quotas
 from millstream_metadata.security.aliases import Aliases, folded
 from millstream_metadata.security.log_topics import ClusterLogTopics
-from millstream_metadata.security.principals import WILDCARD, check_text, check_user_name
+from millstream_metadata.security.principals import check_text, check_user_name, principals_of_user
 from millstream_metadata.security_state import (
     USER_PREFIX,
     Acl,
@@ -209,7 +209,7 @@ def quota_change(request: pb.AlterQuotasRequest) -> ChangeSecurity:
 
 def existing_grants(state: SecurityState, name: str) -> list[pb.Acl]:
     """Return the grants that a new credential gets from its user name, sorted."""
-    principals = (USER_PREFIX + name, USER_PREFIX + WILDCARD)
+    principals = principals_of_user(name)
     applying = sorted(acl for acl in state.acls if acl.principal in principals)
     return [
         records.acl_message(acl) for acl in applying if acl.permission == pb.ACL_PERMISSION_ALLOW

@@ -8,7 +8,7 @@ import typer
 
 from millstream.shared.wording import counted
 from millstream_metadata.security.aliases import Aliases, folded
-from millstream_metadata.security.principals import GROUP_PREFIX
+from millstream_metadata.security.principals import EVERYONE, GROUP_PREFIX
 from millstream_metadata.security_state import ProviderAccount
 from millstream_server.cli.admin.display_names import user_labels
 from millstream_server.cli.admin.documents import document
@@ -21,7 +21,6 @@ from millstream_server.cli.commands.security.acl_output import (
     warn_of_mistakes,
 )
 from millstream_server.cli.commands.security.resources import (
-    EVERYONE,
     OPERATIONS,
     USER_PREFIX,
     AclResource,

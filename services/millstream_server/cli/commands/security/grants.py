@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from millstream.shared.wording import counted
+from millstream_metadata.security.principals import principals_of_user
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.security import acl_output
 from millstream_server.cli.commands.security.resources import (
-    EVERYONE,
     USER_PREFIX,
     parse_resource,
     parse_resources,
@@ -134,9 +134,9 @@ class Grant:
 
         output = invocation.output
         try:
-            self.existing = [
-                acl for acl in admin.list_acls() if acl.principal in (self._principal, EVERYONE)
-            ]
+            # The server's `existing_grants` omit denials, and a dry run has no such response.
+            principals = principals_of_user(self._user)
+            self.existing = [acl for acl in admin.list_acls() if acl.principal in principals]
             if not invocation.dry_run:
                 admin.create_acls(self._acls)
         except MillstreamError:

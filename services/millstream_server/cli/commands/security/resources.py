@@ -11,7 +11,6 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 USER_PREFIX = "User:"
-EVERYONE = "User:*"
 _CONFIGS = ("DESCRIBE_CONFIGS", "ALTER_CONFIGS")
 # An ACL with any other operation would have no effect on the resource.
 _OPERATIONS_BY_TYPE = {
