@@ -12,9 +12,8 @@ needs the package confluent-kafka. See docs/operating/migrating.md.
 import argparse
 import json
 import re
-import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
 from math import inf
 from pathlib import Path
@@ -228,7 +227,7 @@ def _wait(
     print(f"MirrorMaker has caught up in all {len(ends)} partitions.")
 
 
-def settings_of(bootstrap_servers: str, file: Path | None) -> Settings:
+def _settings_of(bootstrap_servers: str, file: Path | None) -> Settings:
     """Return librdkafka's settings for a cluster."""
     settings = {"bootstrap.servers": bootstrap_servers}
     for number, line in enumerate(file.read_text().splitlines() if file else (), 1):
@@ -240,23 +239,45 @@ def settings_of(bootstrap_servers: str, file: Path | None) -> Settings:
     return settings
 
 
-def add_cluster_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments that select the two clusters and the topics."""
-    parser.add_argument("source", help="bootstrap servers of the source cluster")
-    parser.add_argument("target", help="bootstrap servers of the target cluster")
-    parser.add_argument("topics", help="the regular expression that MirrorMaker was given")
-    for side in ("source", "target"):
+def parser_for(description: str, *clusters: str) -> argparse.ArgumentParser:
+    """Return a parser with the arguments that select some clusters and the topics."""
+    parser = argparse.ArgumentParser(description=description.splitlines()[0])
+    parser.set_defaults(clusters=clusters)
+    for cluster in clusters:
+        parser.add_argument(cluster, help=f"bootstrap servers of the {cluster} cluster")
         parser.add_argument(
-            f"--{side}-config",
+            f"--{cluster}-config",
             type=Path,
             metavar="FILE",
-            help=f"librdkafka settings for the {side} cluster, such as credentials",
+            help=f"librdkafka settings for the {cluster} cluster, such as credentials",
         )
+    parser.add_argument("topics", help="the regular expression that MirrorMaker was given")
+    return parser
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    add_cluster_arguments(parser)
+def run(parser: argparse.ArgumentParser, program: Callable[..., None]) -> None:
+    """Call a program with its arguments by name, and with ``Settings`` for each cluster. If it
+    fails, print the reason and exit with 1."""
+    given = vars(parser.parse_args())
+    try:
+        for cluster in given.pop("clusters"):
+            given[cluster] = _settings_of(given[cluster], given.pop(f"{cluster}_config"))
+        program(**given)
+    except (CheckError, KafkaException, OSError, re.error) as error:
+        parser.exit(1, f"{parser.prog}: {error}\n")
+
+
+def _check(
+    source: Settings, target: Settings, topics: str, *, start: bool, **options: bool
+) -> None:
+    if start:
+        _check_start(target, topics)
+    else:
+        _wait(source, target, topics, **options)
+
+
+def main() -> None:
+    parser = parser_for(__doc__, "source", "target")
     step = parser.add_mutually_exclusive_group()
     step.add_argument(
         "--start",
@@ -268,25 +289,12 @@ def main() -> int:
     )
     parser.add_argument(
         "--allow-shorter-retention",
-        action="store_true",
+        action="store_false",
+        dest="checks_retention",
         help="accept that the target keeps fewer records than the source",
     )
-    given = parser.parse_args()
-    try:
-        source = settings_of(given.source, given.source_config)
-        target = settings_of(given.target, given.target_config)
-        checks_retention = not given.allow_shorter_retention
-        if given.start:
-            _check_start(target, given.topics)
-        else:
-            _wait(
-                source, target, given.topics, final=given.final, checks_retention=checks_retention
-            )
-    except (CheckError, KafkaException, OSError, re.error) as error:
-        print(f"{parser.prog}: {error}", file=sys.stderr)
-        return 1
-    return 0
+    run(parser, _check)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

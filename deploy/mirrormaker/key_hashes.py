@@ -7,15 +7,11 @@ Kafka cluster, and needs the package confluent-kafka. See docs/operating/migrati
 
 # ruff: noqa: T201
 
-import argparse
-import re
-import sys
 from collections import Counter, defaultdict
 from collections.abc import Collection
-from pathlib import Path
 
-from caught_up import TIMEOUT_S, CheckError, Settings, end_offsets, read, settings_of
-from confluent_kafka import KafkaException, consistent, murmur2
+from caught_up import TIMEOUT_S, Settings, end_offsets, parser_for, read, run
+from confluent_kafka import consistent, murmur2
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 _SETTING = "key.partitioner"
@@ -68,24 +64,5 @@ def _alter(admin: AdminClient, topic: str, name: str) -> None:
     admin.incremental_alter_configs([resource], request_timeout=TIMEOUT_S)[resource].result()
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("target", help="bootstrap servers of the target cluster")
-    parser.add_argument("topics", help="the regular expression that MirrorMaker was given")
-    parser.add_argument(
-        "--target-config",
-        type=Path,
-        metavar="FILE",
-        help="librdkafka settings for the target cluster, such as credentials",
-    )
-    given = parser.parse_args()
-    try:
-        _set_hashes(settings_of(given.target, given.target_config), given.topics)
-    except (CheckError, KafkaException, OSError, re.error) as error:
-        print(f"{parser.prog}: {error}", file=sys.stderr)
-        return 1
-    return 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    run(parser_for(__doc__, "target"), _set_hashes)

@@ -7,19 +7,7 @@ confluent-kafka. See docs/operating/migrating.md.
 
 # ruff: noqa: T201
 
-import argparse
-import re
-import sys
-
-from caught_up import (
-    TIMEOUT_S,
-    CheckError,
-    Partition,
-    Settings,
-    add_cluster_arguments,
-    selected,
-    settings_of,
-)
+from caught_up import TIMEOUT_S, CheckError, Partition, Settings, parser_for, run, selected
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
@@ -51,20 +39,7 @@ def _add_offsets(source: Settings, target: Settings, topics: str, group: str) ->
     print(f"Group {group} has an offset in all its {len(wanted)} partitions.")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    add_cluster_arguments(parser)
-    parser.add_argument("group", help="the consumer group")
-    given = parser.parse_args()
-    try:
-        source = settings_of(given.source, given.source_config)
-        target = settings_of(given.target, given.target_config)
-        _add_offsets(source, target, given.topics, given.group)
-    except (CheckError, KafkaException, OSError, re.error) as error:
-        print(f"{parser.prog}: {error}", file=sys.stderr)
-        return 1
-    return 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = parser_for(__doc__, "source", "target")
+    parser.add_argument("group", help="the consumer group")
+    run(parser, _add_offsets)
