@@ -140,11 +140,11 @@ Takes (list ROOT WORKLOAD).
 {{- toJson (list $name $local (printf "%s.svc" $local) (printf "%s.svc.%s" $local .Values.clusterDomain)) -}}
 {{- end -}}
 
-{{/* The milliseconds of a time setting, whose value is a number or a duration such as 1h30m. Takes (list NAME VALUE). */}}
+{{/* The milliseconds of a time setting, whose value is a number or a duration such as 1h30m. Takes the value. */}}
 {{- define "millstream.milliseconds" -}}
 {{- $factors := dict "ms" 1 "s" 1e3 "m" 6e4 "h" 36e5 "d" 864e5 "w" 6048e5 -}}
-{{- $total := mulf (last . | float64) (hasSuffix ".minutes" (first .) | ternary 6e4 1) -}}
-{{- range regexFindAll `[0-9.]+(ms|[smhdw])` (last . | toString | lower) -1 -}}
+{{- $total := float64 . -}}
+{{- range regexFindAll `[0-9.]+(ms|[smhdw])` (toString . | lower) -1 -}}
   {{- $number := regexFind `[0-9.]+` . -}}
   {{- $total = addf $total (mulf $number (get $factors (trimPrefix $number .))) -}}
 {{- end -}}

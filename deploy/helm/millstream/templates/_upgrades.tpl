@@ -63,7 +63,7 @@ Change {{ $workload.component }}.storage.size in an upgrade of its own, with --r
 {{- end -}}
 
 {{/*
-The retention settings that the values no longer have, and whose default is shorter, one line for each.
+A line if the values no longer have log.retention.ms, and its default is shorter.
 Takes (list ROOT WORKLOAD INSTALLED).
 */}}
 {{- define "millstream.droppedRetention" -}}
@@ -73,13 +73,11 @@ Takes (list ROOT WORKLOAD INSTALLED).
 {{- range concat $values.extraEnv ($workload.extraEnv | default list) }}
   {{- $_ := set $given .name true }}
 {{- end }}
-{{- range $name := list "log.retention.ms" }}
-  {{- $variable := include "millstream.variables" (dict $name "") | fromJson | keys | first }}
-  {{- $before := get (last $).variables $variable }}
-  {{- $beforeMs := include "millstream.milliseconds" (list $name $before) | float64 }}
-  {{- if and (not (hasKey $given $variable)) (or (lt $beforeMs 0.0) (gt $beforeMs 604800000.0)) }}
-These values drop the setting {{ $name }}={{ $before }}, and its default keeps data for only 7 days. Pass all earlier values again, or add --reuse-values. To shorten the retention on purpose, set {{ $name }}=7d in settings.
-  {{- end }}
+{{- $variable := "MILLSTREAM_LOG__RETENTION__MS" }}
+{{- $before := get (last .).variables $variable }}
+{{- $beforeMs := include "millstream.milliseconds" $before | float64 }}
+{{- if and (not (hasKey $given $variable)) (or (lt $beforeMs 0.0) (gt $beforeMs 604800000.0)) }}
+These values drop the setting log.retention.ms={{ $before }}, and its default keeps data for only 7 days. Pass all earlier values again, or add --reuse-values. To shorten the retention on purpose, set log.retention.ms=7d in settings.
 {{- end }}
 {{- end -}}
 

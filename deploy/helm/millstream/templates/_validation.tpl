@@ -59,7 +59,7 @@ The {{ $resource }} request of {{ $request }} is above the limit of {{ $limit }}
   {{- if and $values.spread.zoneAsRack (hasKey $settings "broker.rack") }}
 Set either spread.zoneAsRack or the setting broker.rack.
   {{- end }}
-  {{- $shutdown := list "shutdown.timeout.ms" (get $settings "shutdown.timeout.ms" | default 30000) }}
+  {{- $shutdown := get $settings "shutdown.timeout.ms" | default 30000 }}
   {{- $needed := add 15 (divf (include "millstream.milliseconds" $shutdown) 1000 | ceil) }}
   {{- if lt (int64 .terminationGracePeriodSeconds) $needed }}
 {{ .component }}.terminationGracePeriodSeconds must be at least {{ $needed }}, which is shutdown.timeout.ms plus 15 seconds.
