@@ -1,4 +1,4 @@
-"""A registered queue holds back only a retention time that nobody has chosen."""
+"""A registered queue overrides the default retention time, but not an explicit one."""
 
 import pytest
 
