@@ -162,7 +162,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A leader election may have lost acknowledged records."
-          action: "To find the partitions, search the controller's log for \"possible_data_loss\": true."
+          action: "Run `millstream cluster health`, which reports the partitions and the next steps for three days."
       - alert: MillstreamConsumerLag
         expr: max by (cluster, millstream_cluster, group, topic) (millstream_consumer_group_lag_seconds) > 300
         for: 5m

@@ -393,6 +393,9 @@ class Image(Struct, frozen=True, dict=True):
     # The metadata version with which the cluster began, or the original of a restored cluster. It
     # is 0 if that was below ``TRACES_VERSION``, and until the first raise.
     initial_metadata_version: int = 0
+    # By topic id and partition, the age in milliseconds of a recent election that may have lost
+    # acknowledged records; see ``partitions/possible_losses.py``.
+    possible_losses: Mapping[tuple[bytes, int], int] = field(default_factory=dict)
 
     @property
     def stores_spans_by_default(self) -> bool:

@@ -84,6 +84,10 @@ def encode_image(image: Image) -> bytes:
         archive=image.archive.record() if image.archive.archive_id else None,
         backups=None if image.backups == BackupState() else image.backups.record(),
         clock=None if image.clock == ClockState() else image.clock.record(),
+        possible_losses=[
+            pb.PossibleLossRecord(topic_id=topic_id, partition=number, age_ms=age_ms)
+            for (topic_id, number), age_ms in sorted(image.possible_losses.items())
+        ],
     )
     marker = _MARKER if image.metadata_version > FIRST_VERSION else b""
     pieces = [marker, head.SerializeToString(deterministic=True)]
@@ -130,6 +134,9 @@ def decode_image(data: bytes) -> Image:
         archive=ArchiveState.of(snapshot.archive),
         backups=BackupState.of(snapshot.backups),
         clock=ClockState.of(snapshot.clock),
+        possible_losses={
+            (loss.topic_id, loss.partition): loss.age_ms for loss in snapshot.possible_losses
+        },
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")

@@ -35,6 +35,10 @@ COMPACTED_MASKS_VERSION = 18
 FORGOTTEN_BACKUPS_VERSION = 18
 #: The version from which every broker lets queues hold back the default retention (release 0.8.0).
 QUEUE_REGISTRATION_VERSION = 18
+#: The version from which every voter rejects a superseded folder (release 0.8.0).
+SUPERSEDED_FOLDERS_VERSION = 18
+#: The version from which the image stores elections that may have lost records (release 0.8.0).
+POSSIBLE_LOSSES_VERSION = 18
 #: The highest version that this software supports.
 LATEST_VERSION = 18
 #: Why a node stops that has met running nodes below ``OLDEST_VERSION``.

@@ -37,6 +37,16 @@ def describe_other_history(
     )
 
 
+def describe_superseded(node_id: int, other_id: int) -> str:
+    """Explain to an operator why a node must not run on its former folder."""
+    return (
+        f"this data folder of node {node_id} is superseded: metadata node {other_id} reports that "
+        f"node {node_id} has since been moved, or has received a new disk. Voting with this folder "
+        "could lose metadata. Start the node with its current folder. If that is lost, move this "
+        f"folder away, and {REPLACE_DISK}"
+    )
+
+
 class RaftDirectoryError(Exception):
     """The folder must not be used; the message says what to do."""
 

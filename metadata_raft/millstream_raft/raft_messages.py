@@ -87,8 +87,8 @@ class AppendReply(Struct, frozen=True):
 
 
 class TermNotice(Struct, frozen=True):
-    """Notifies the receiver that its term is outdated, or shows it the sender's history. The
-    envelope has both."""
+    """Notifies the receiver that its term is outdated, that its folder is superseded, or of the
+    sender's history. The envelope has these facts."""
 
 
 class EntriesLost(Struct, frozen=True):
@@ -133,3 +133,7 @@ class RaftEnvelope(Struct, frozen=True):
     sender_term: int
     message: Message
     history: History | None = None
+    #: The index of the sender's newest membership, and that membership's minimum index for the
+    #: receiver; see ``superseded``.
+    membership_index: int = 0
+    receiver_minimum_index: int = 0

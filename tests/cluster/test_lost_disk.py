@@ -97,7 +97,8 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
     create(quorum, *before)
     leader = quorum.cluster.node(quorum.leader())
     lost, other = [node for node in quorum.voters if node != leader]
-    lose_disk(quorum, lost)
+    quorum.kill(lost.name)
+    old_disk = (lost.folder / "data").rename(lost.folder / "old-disk")
     create(quorum, "meanwhile")
 
     # Neither a start nor an ordinary format turns the empty folder into a voter's folder.
@@ -121,6 +122,16 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
 
     done = millstream(*documented_command(lost))
     assert done.returncode == 0, done.stderr
+
+    # The old disk is rejected from now on, even before the new one has been used.
+    new_disk = (lost.folder / "data").rename(lost.folder / "new-disk")
+    old_disk.rename(lost.folder / "data")
+    quorum.restart(lost.name)
+    assert ends(quorum.cluster, lost)
+    assert f"this data folder of node {lost.node_id} is superseded" in said(lost)
+    shutil.rmtree(lost.folder / "data")
+    new_disk.rename(lost.folder / "data")
+
     quorum.restart(lost.name)
     quorum.wait_ready()
     assert "Raft voter does not vote until it has caught up" in said(lost)

@@ -6,17 +6,21 @@ once cannot be repaired.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
+from millstream_raft.consensus import NotProposed
 from millstream_raft.joining.disk_recovery import (
     LostDisk,
     NotRecoverable,
     RecoveryPoint,
     VoterReport,
 )
+from millstream_raft.membership.superseded import with_minimum_index
 from millstream_raft.raft_messages import LogEntry
 from millstream_raft.storage.directory import format_non_voting
 from tests.fakes.crash_files import CrashFiles
+from tests.fakes.raft_cluster import NodeStopped
 from tests.fakes.raft_schedule import Schedule, play_out
 from tests.fakes.raft_views import View
 from tests.fakes.raft_witness import Violation
@@ -128,6 +132,81 @@ class DiskLossSchedule(Schedule):
         return lost.take(reports)
 
 
+class OldDiskSchedule(DiskLossSchedule):
+    """A schedule with three voters, in which a replaced disk returns in place of its successor.
+    Unless ``supersedes``, a replacement does not tell the quorum about the old disk."""
+
+    def __init__(self, seed: int, make: Callable[..., Any], *, supersedes: bool = True) -> None:
+        super().__init__(seed, 3, make)
+        self._supersedes = supersedes
+        self._minimum_index = 0
+        self._old_disks: list[tuple[int, CrashFiles]] = []
+        #: The voter that runs on an old disk, and its current disk.
+        self._swapped: tuple[int, CrashFiles] | None = None
+        #: How often a voter stopped because its disk is superseded.
+        self.rejected = 0
+        self.events += [self.swap_disk]
+        self.weights += [4.0]
+
+    def lose_disk(self) -> None:
+        """Lose only a current disk."""
+        if self._swapped is None:
+            super().lose_disk()
+
+    def swap_disk(self) -> None:
+        """Restart a voter with an old disk, or with its current disk again."""
+        if self._swapped is not None:
+            self._swap_back()
+        elif self._old_disks and self.lost is None:
+            node, old = self.chance.choice(self._old_disks)
+            if node in self.up:
+                self.crash(node)
+            self._swapped = (node, self.disks[node])
+            self.disks[node] = old.after_kill()
+            self.start(node)
+
+    def happen(self, happens: Callable[[], None]) -> None:
+        """Run an event. Only a voter with an old disk may stop."""
+        try:
+            super().happen(happens)
+        except NodeStopped as stopped:
+            node = self._swapped and self._swapped[0]
+            is_rejected = f"node {node} is superseded" in str(stopped)
+            if not (is_rejected or f"voter {node} lost entries" in str(stopped)):
+                raise
+            self.rejected += is_rejected
+            self._swap_back()
+            self.bury()
+
+    def heal(self) -> None:
+        """Heal the schedule with the current disks."""
+        if self._swapped is not None:
+            self._swap_back()
+        super().heal()
+
+    def _swap_back(self) -> None:
+        (node, current), self._swapped = self._swapped, None
+        if node in self.up:
+            self.crash(node)
+        self.disks[node] = current
+
+    def _point(self, lost: LostDisk) -> RecoveryPoint:
+        point = super()._point(lost)
+        node = self.lost[0]
+        leader = self.cluster[point.leader_id].core
+        stored = point.membership and point.membership.minimum_indexes.get(node)
+        if self._supersedes and stored != self._minimum_index:
+            self._minimum_index = self.cluster[point.leader_id].last_index + 1
+            wanted = with_minimum_index(leader.membership, node, self._minimum_index)
+            with suppress(NotProposed):
+                leader.change_membership(wanted, lambda results: None)
+            self.lost = (node, LostDisk("sim", node, frozenset(self.cluster.ids) - {node}))
+            raise NotRecoverable("the old disk is not superseded yet")
+        self._minimum_index = 0
+        self._old_disks.append((node, self.disks[node]))
+        return point
+
+
 def report_of(schedule: Schedule, node: int) -> VoterReport:
     """Return the report that a voter would send."""
     voter = schedule.cluster[node]
@@ -142,6 +221,7 @@ def report_of(schedule: Schedule, node: int) -> VoterReport:
         last_index=voter.last_index,
         connected=frozenset(schedule.joined[node]),
         unseen=voter.core.unseen,
+        membership=voter.core.membership,
         is_blank=voter.core.history_id is None,
     )
 

@@ -31,6 +31,7 @@ from millstream_metadata.metadata_version import (
     NewerMetadataError,
     check_supported,
 )
+from millstream_metadata.partitions.possible_losses import aged
 from millstream_metadata.security_records import changed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
@@ -218,6 +219,8 @@ def _set_clock(builder: ImageBuilder, command: ClockRecord) -> None:
         raise ServiceError(Reason.VERSION_CONFLICT, "the cluster's clock has changed meanwhile")
     state = ClockState.of(command)
     shift_ms = skipped_ms(state.jumps) - skipped_ms(builder.clock.jumps)
+    elapsed_ms = state.steady_ms - builder.clock.steady_ms
+    builder.possible_losses = aged(builder.possible_losses, elapsed_ms)
     builder.clock = state
     builder.catalog = builder.catalog.with_mutes_shifted(shift_ms)
 

@@ -23,8 +23,9 @@ from millstream_metadata.image import (
 )
 from millstream_metadata.image_codec import seal_partitions, sealed_topic
 from millstream_metadata.mappings import updated
-from millstream_metadata.metadata_version import HANDOVER_VERSION
+from millstream_metadata.metadata_version import HANDOVER_VERSION, POSSIBLE_LOSSES_VERSION
 from millstream_metadata.partitions.placement import lease_shards
+from millstream_metadata.partitions.possible_losses import with_elections
 from millstream_metadata.partitions.reassignments import carried_on
 
 PartitionChange = Callable[[PartitionState], PartitionState]
@@ -55,6 +56,7 @@ class ImageBuilder:
         self.schemas = base.schemas
         self.archive = base.archive
         self.backups = base.backups
+        self.possible_losses = base.possible_losses
         # Number that the last command assigned, such as a producer id.
         self.number = 0
         self._nodes = dict(base.nodes)
@@ -230,6 +232,8 @@ class ImageBuilder:
             if own is not None:
                 topic = replace(topic, partitions=tuple(own))
             self._own_topics()[topic_id] = sealed_topic(topic)
+        if self.metadata_version >= POSSIBLE_LOSSES_VERSION:
+            self.possible_losses = with_elections(self.possible_losses, self._lossy_elections)
         base = self.base
         image = replace(
             base,
@@ -253,6 +257,7 @@ class ImageBuilder:
             schemas=self.schemas,
             archive=self.archive,
             backups=self.backups,
+            possible_losses=self.possible_losses,
             reassignment_bytes_per_s=self.reassignment_bytes_per_s,
             sessions=base.sessions if self._sessions is None else self._sessions,
         )

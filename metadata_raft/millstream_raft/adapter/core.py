@@ -4,6 +4,8 @@ import math
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, NoReturn
 
+from msgspec.structs import replace
+
 from millstream_raft.adapter.journal import PySyncObjJournal
 from millstream_raft.adapter.members import PySyncObjMembers
 from millstream_raft.adapter.messages import from_pysyncobj, to_pysyncobj
@@ -11,7 +13,7 @@ from millstream_raft.adapter.node import PySyncObjNode
 from millstream_raft.adapter.patches import VoterNode, enter_environment, syncobj
 from millstream_raft.adapter.snapshots import PySyncObjSnapshots
 from millstream_raft.consensus import NotProposed
-from millstream_raft.directory_errors import describe_other_history
+from millstream_raft.directory_errors import describe_other_history, describe_superseded
 from millstream_raft.interfaces import Clock, FailStop, Random
 from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.membership.members import (
@@ -20,6 +22,7 @@ from millstream_raft.membership.members import (
     initial_membership,
     membership_command,
 )
+from millstream_raft.membership.superseded import is_superseded
 from millstream_raft.protocol.election_backoff import ElectionBackoff
 from millstream_raft.protocol.first_election import FirstElection
 from millstream_raft.protocol.membership_history import MembershipHistory
@@ -175,7 +178,7 @@ class RaftCore:
         """Process a message from another metadata node. The sender need not be a member as far as
         this node knows, because this node's log may be too old."""
         self._enter()
-        if not self._accepts_history(sender, envelope):
+        if not (self._accepts_history(sender, envelope) and self._accepts_folder(sender, envelope)):
             return
         # The votes and acknowledgements of a blank voter count only for the start of a history.
         if envelope.history is None or envelope.history.is_established:
@@ -237,6 +240,16 @@ class RaftCore:
                     describe_other_history(self.node_id, self.history_id, sender, other.history_id)
                 )
         return meeting is Meeting.ACCEPT
+
+    def _accepts_folder(self, sender: int, envelope: RaftEnvelope) -> bool:
+        membership = self.membership
+        if membership.index < envelope.receiver_minimum_index:
+            self.fail(describe_superseded(self.node_id, sender))
+        if not is_superseded(membership, sender, envelope.membership_index):
+            return True
+        if not isinstance(envelope.message, TermNotice):
+            self._send_message(sender, TermNotice())  # The sender stops when it receives this.
+        return False
 
     def admit(self, point: RecoveryPoint) -> None:
         """Join the history that this blank node has met, as a late voter with an empty log. After a
@@ -309,7 +322,7 @@ class RaftCore:
         before = self.membership
         self._check_change(before, wanted)
         index = self._journal.last_index + 1
-        command = membership_command(Membership(index, wanted.voters, wanted.learners))
+        command = membership_command(replace(wanted, index=index))
         self._journal.append(LogEntry(command, index, self.term))
         self._node._SyncObj__commandsWaitingCommit[index].append((self.term, _answering(done)))
         self._node._SyncObj__newAppendEntriesTime = 0
@@ -546,7 +559,10 @@ class RaftCore:
         # Others may rely on the message, so everything in the log must be on this disk first.
         self._journal.sync()
         history = self._history.sent_with(message, self.term)
-        return self._send(peer, RaftEnvelope(self.term, message, history))
+        membership = self.membership
+        minimum = membership.minimum_indexes.get(peer, 0)
+        envelope = RaftEnvelope(self.term, message, history, membership.index, minimum)
+        return self._send(peer, envelope)
 
     def _deliver(self, node: VoterNode, message: Message) -> None:
         from_leader = (

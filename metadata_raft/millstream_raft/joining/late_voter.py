@@ -30,9 +30,8 @@ The newcomer therefore starts in the current term, with its vote given to the le
 vote until its log is committed up to I, like a voter whose lost disk was replaced
 (``disk_recovery``).
 
-The second point also holds for a voter that lost its disk. But its old disk may come back, and
-nothing would show that the disk is outdated. An operator must therefore confirm that the old disk
-is gone.
+The second point also holds for a voter that lost its disk. But that disk may merely not be mounted,
+and a replacement makes it useless (``superseded``). An operator must therefore confirm the loss.
 """
 
 from collections.abc import Mapping

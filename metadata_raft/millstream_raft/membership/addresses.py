@@ -8,6 +8,7 @@ names its sender and its receiver.
 from collections.abc import Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_raft.membership.members import Membership
 
@@ -62,7 +63,7 @@ class AddressBook(Struct, frozen=True):
             {member_id: preferred.get(member_id) or stored for member_id, stored in members.items()}
             for members in (membership.voters, membership.learners)
         )
-        return Membership(membership.index, voters, learners)
+        return replace(membership, voters=voters, learners=learners)
 
     def routes(
         self, membership: Membership, announced: Mapping[int, AnnouncedAddress]

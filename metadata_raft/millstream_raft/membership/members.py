@@ -20,6 +20,8 @@ class Membership(Struct, frozen=True):
     voters: Mapping[int, str]
     #: A learner receives the log, but counts for no majority and never stands for election.
     learners: Mapping[int, str] = {}
+    #: By node id, the lowest membership index that its current folder can have (``superseded``).
+    minimum_indexes: Mapping[int, int] = {}
 
     @property
     def members(self) -> dict[int, str]:
@@ -36,7 +38,10 @@ def initial_membership(voter_ids: Iterable[int]) -> Membership:
 def membership_message(membership: Membership) -> wire.RaftMembership:
     """Convert a membership to Protobuf."""
     return wire.RaftMembership(
-        index=membership.index, voters=membership.voters, learners=membership.learners
+        index=membership.index,
+        voters=membership.voters,
+        learners=membership.learners,
+        minimum_indexes=membership.minimum_indexes,
     )
 
 
@@ -45,7 +50,7 @@ def membership_from(message: wire.RaftMembership) -> Membership:
     voters, learners = dict(sorted(message.voters.items())), dict(sorted(message.learners.items()))
     if not voters or voters.keys() & learners.keys() or 0 in voters or 0 in learners:
         raise ValueError(f"invalid voters {list(voters)} and learners {list(learners)}")
-    return Membership(message.index, voters, learners)
+    return Membership(message.index, voters, learners, dict(message.minimum_indexes))
 
 
 def membership_command(membership: Membership) -> bytes:

@@ -36,7 +36,11 @@ class MalformedMessage(Exception):
 
 def encode(envelope: RaftEnvelope) -> wire.RaftMessage:
     """Convert a message to Protobuf."""
-    out = wire.RaftMessage(sender_term=envelope.sender_term)
+    out = wire.RaftMessage(
+        sender_term=envelope.sender_term,
+        membership_index=envelope.membership_index,
+        receiver_minimum_index=envelope.receiver_minimum_index,
+    )
     if (history := envelope.history) is not None:
         out.history.SetInParent()
         out.history.is_established = history.is_established
@@ -76,7 +80,13 @@ def decode(message: wire.RaftMessage) -> RaftEnvelope:
     if decoder is None:
         raise MalformedMessage("unknown kind of message")
     history = _decode_history(message.history) if message.HasField("history") else None
-    return RaftEnvelope(_number(message.sender_term, "sender term"), decoder(message), history)
+    return RaftEnvelope(
+        _number(message.sender_term, "sender term"),
+        decoder(message),
+        history,
+        message.membership_index,
+        message.receiver_minimum_index,
+    )
 
 
 def check_command(command: bytes) -> bytes:

@@ -35,12 +35,14 @@ from millstream_raft.directory_errors import (
     ForeignDirectory,
     RaftDirectoryError,
     describe_other_history,
+    describe_superseded,
 )
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import Clock, FailStop, Files, Random
 from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.membership.addresses import AddressBook, PeerRoute
 from millstream_raft.membership.members import Membership, initial_membership
+from millstream_raft.membership.superseded import is_superseded
 from millstream_raft.network.links import Links
 from millstream_raft.network.transport import ChannelFactory, RaftServicer
 from millstream_raft.node.group_commit import Proposal, ProposalQueue
@@ -301,8 +303,13 @@ class PySyncObjConsensus:
             self._fail_stop(
                 f"node {self._node_id} was formatted for a new cluster, but node "
                 f"{hello.from_node_id} shows that this cluster's quorum has already been changed. "
-                "Move the data folder away, name a current voter in controller.quorum.voters, and "
-                f"{REPLACE_DISK}"
+                "If the node's disk is not mounted, mount it. Otherwise, move the data folder "
+                f"away, name a current voter in controller.quorum.voters, and {REPLACE_DISK}"
+            )
+        # Its stream would replace the stream of the node's current folder.
+        if is_superseded(self.membership, hello.from_node_id, hello.membership_index):
+            raise ServiceError(
+                Reason.PERMISSION_DENIED, describe_superseded(hello.from_node_id, self._node_id)
             )
         if not hello.address and hello.from_node_id not in self.membership.members:
             raise ServiceError(

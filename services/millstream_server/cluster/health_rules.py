@@ -54,6 +54,7 @@ class FindingCode(StrEnum):
     SEALING_BEHIND = "SEALING_BEHIND"
     LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
     CORRUPT_PARTITIONS = "CORRUPT_PARTITIONS"
+    POSSIBLE_LOSS = "POSSIBLE_LOSS"
     UNDER_MIN_ISR = "UNDER_MIN_ISR"
     UNDER_REPLICATED = "UNDER_REPLICATED"
     LONG_TRANSACTION = "LONG_TRANSACTION"
@@ -169,6 +170,8 @@ class PartitionFacts(NamedTuple):
     transaction_age_ms: int = 0
     #: The replicas whose logs are corrupt.
     damaged_ids: Sequence[int] = ()
+    #: True if a recent election may have lost acknowledged records.
+    has_possible_loss: bool = False
 
     @property
     def under_replicated(self) -> bool:
@@ -268,6 +271,7 @@ def find_problems(
     partitions = facts.partitions
     writable = [disk for disk in facts.disks if disk.node_id not in facts.disk_problems]
     advice = [
+        *_check_losses(partitions, may_name),
         *(
             _filling(disk, may_name)
             for disk in writable
@@ -504,6 +508,23 @@ def _check_corruption(
     if any(len(partition.damaged_ids) < partition.replica_count for partition in offline):
         remedy = f"start a broker with an intact replica, or else {remedy}"
     return [found._replace(text=f"{found.text}: {remedy}", node_ids=ids)]
+
+
+def _check_losses(
+    partitions: Sequence[PartitionFacts], may_name: Callable[[str], bool]
+) -> list[Finding]:
+    """This finding is advisory, because the partitions work, and waiting restores no records."""
+    affected = [partition for partition in partitions if partition.has_possible_loss]
+    state = "possibly missing acknowledged records after a recent leader election"
+    findings = _check_partitions(
+        FindingCode.POSSIBLE_LOSS, Severity.WARNING, state, affected, may_name
+    )
+    remedy = (
+        'search the controller\'s log for "possible_data_loss": true, which gives each partition '
+        "and the time; resend the records that were written shortly before the failure, and run "
+        "`millstream transaction list --hanging`"
+    )
+    return [finding._replace(text=f"{finding.text}: {remedy}") for finding in findings]
 
 
 def _check_transactions(

@@ -16,7 +16,7 @@ from millstream_server.node.formatting.format import (
     inspector_of,
 )
 from millstream_server.node.formatting.new_member import format_new_member
-from millstream_server.node.formatting.replace_disk import replace_disk
+from millstream_server.node.formatting.replace_disk import replace_disk, supersede_folder
 from millstream_server.node.quorum.joining import commit_entry
 from millstream_server.node.quorum.voter_reports import report_voters, with_current_voters
 from millstream_server.runtime.system.production import SystemFiles
@@ -38,7 +38,9 @@ def replace_lost_disk(config: NodeConfig) -> FolderIdentity:
         current = (
             await with_current_voters(config) if "metadata" in config.process_roles else config
         )
-        return await replace_disk(current, SystemFiles(), report_voters, commit_entry)
+        return await replace_disk(
+            current, SystemFiles(), report_voters, commit_entry, supersede_folder
+        )
 
     return asyncio.run(run())
 

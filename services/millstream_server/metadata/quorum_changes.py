@@ -5,15 +5,18 @@ A request that was interrupted can therefore be repeated, on this controller or 
 """
 
 import asyncio
-from collections.abc import Callable, Set
+from collections.abc import AsyncIterator, Callable, Set
+from contextlib import asynccontextmanager
 
 import structlog
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.metadata_version import SUPERSEDED_FOLDERS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
 from millstream_raft.membership import changes
 from millstream_raft.membership.members import Membership
+from millstream_raft.membership.superseded import with_minimum_index
 from millstream_server.metadata.candidates import (
     Inspector,
     check_addresses,
@@ -33,7 +36,7 @@ class _LearnerBehind(changes.ChangeRefused):
 
 
 class QuorumChanges:
-    """Serves ``AlterQuorum``, one request at a time."""
+    """Serves ``AlterQuorum`` and ``SupersedeFolder``, one request at a time."""
 
     def __init__(
         self,
@@ -48,14 +51,12 @@ class QuorumChanges:
         self._config = config
         self._clock = clock
         self._inspect = inspect
-        self._changing = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def alter(self, request: public.AlterQuorumRequest) -> public.AlterQuorumResponse:
         """Make a change. Raises ServiceError."""
         address = checked_address(request)
-        async with self._changing:
-            # This also waits for a change whose caller has given up.
-            await self._controller.read_barrier()
+        async with self._changing():
             try:
                 if request.change == public.QUORUM_CHANGE_ADD:
                     await self._add(request.node_id, address)
@@ -65,6 +66,32 @@ class QuorumChanges:
                     await self._remove(request.node_id)
             except _LearnerBehind:
                 return public.AlterQuorumResponse(catching_up=True)
+        return public.AlterQuorumResponse()
+
+    async def supersede_folder(self, node_id: int) -> None:
+        """Supersede every existing folder of a stopped voter. Raises ServiceError."""
+        async with self._changing():
+            if not self._supersedes_folders:
+                return
+            membership = self._consensus.membership
+            index = await self._consensus.barrier(self._config.proposal_timeout_ms)
+            voter = self._consensus.status().voters.get(node_id)
+            if voter is None or voter.connected:
+                raise changes.ChangeRefused(f"node {node_id} is not a stopped voter")
+            await self._commit(with_minimum_index(membership, node_id, index))
+
+    @property
+    def _supersedes_folders(self) -> bool:
+        return self._controller.image.metadata_version >= SUPERSEDED_FOLDERS_VERSION
+
+    @asynccontextmanager
+    async def _changing(self) -> AsyncIterator[None]:
+        """Run one change at a time, and convert its failures to ServiceError."""
+        async with self._lock:
+            # This also waits for a change whose caller has given up.
+            await self._controller.read_barrier()
+            try:
+                yield
             except changes.MajorityAtRisk as refusal:
                 raise ServiceError(Reason.NODE_IN_USE, str(refusal)) from None
             except changes.ChangeRefused as refusal:
@@ -75,7 +102,6 @@ class QuorumChanges:
                 raise ServiceError(Reason.VERSION_CONFLICT, str(error)) from None
             except OutcomeUnknown as error:
                 raise ServiceError(Reason.QUORUM_UNAVAILABLE, str(error)) from None
-        return public.AlterQuorumResponse()
 
     async def _add(self, node_id: int, address: str) -> None:
         membership = self._consensus.membership
@@ -96,6 +122,8 @@ class QuorumChanges:
         def promote(membership: Membership, current: Set[int]) -> Membership:
             if node_id not in current:
                 raise _LearnerBehind
+            if self._supersedes_folders:  # The id may have belonged to a removed voter.
+                membership = with_minimum_index(membership, node_id, membership.index)
             return changes.with_promotion(membership, node_id, current)
 
         await self._commit(await self._decide(promote))
@@ -120,6 +148,18 @@ class QuorumChanges:
         wanted = changes.with_address(membership, node_id, address)
         await self._check_node(node_id, address)
         await self._commit(wanted)
+
+        def supersede_copies(membership: Membership, current: Set[int]) -> Membership:
+            if node_id not in current:
+                raise changes.ChangeRefused(
+                    f"node {node_id} has the address {address} now, but has not caught up, so the "
+                    "quorum would still accept an old copy of its folder. Check that the node can "
+                    "connect to the voters, and repeat the move"
+                )
+            return with_minimum_index(membership, node_id, membership.index)
+
+        if self._supersedes_folders:
+            await self._commit(await self._decide(supersede_copies))
 
     async def _check_node(self, node_id: int, address: str) -> None:
         found = await self._inspect(node_id, address)

@@ -150,6 +150,14 @@ class ControllerServicer:
             raise ServiceError(Reason.UNSUPPORTED, sentence)
         return pb.AlterQuorumResponse(result=await self._changes.alter(request.change))
 
+    async def supersede_folder(
+        self, request: pb.SupersedeFolderRequest, caller: Caller
+    ) -> pb.SupersedeFolderResponse:
+        """Make the quorum reject the present folder of a voter whose disk will be replaced."""
+        caller.check_is_node(request.node_id)
+        await self._changes.supersede_folder(request.node_id)
+        return pb.SupersedeFolderResponse()
+
 
 def _check_sender(request: pb.ExecuteRequest, caller: Caller) -> None:
     """Raises ServiceError if a request acts for a node other than its sender. A field of the
@@ -233,6 +241,7 @@ CONTROLLER_SERVICE = ServiceRows(
     _internal("Execute", ControllerServicer.execute),
     _internal("DescribeQuorum", ControllerServicer.describe_quorum),
     _internal("AlterQuorum", ControllerServicer.alter_quorum),
+    _internal("SupersedeFolder", ControllerServicer.supersede_folder),
 )
 RAFT_SERVICE = ServiceRows(
     raft_pb2.DESCRIPTOR.services_by_name["RaftService"],

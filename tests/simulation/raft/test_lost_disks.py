@@ -4,10 +4,12 @@ import pytest
 
 from millstream_raft.directory_errors import DirectoryDamaged
 from millstream_raft.joining.disk_recovery import RecoveryPoint
+from millstream_raft.membership.superseded import with_minimum_index
 from millstream_raft.storage.directory import format_node, format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped
-from tests.fakes.raft_disk_loss import play_with_lost_disks
+from tests.fakes.raft_disk_loss import OldDiskSchedule, play_with_lost_disks
+from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_witness import Violation
 
 A, B, C = 1, 2, 3
@@ -35,6 +37,17 @@ def test_disks_replaced_without_asking_all_others_lose_something():
 
     with pytest.raises(Violation):
         play_careless()
+
+
+def test_old_disks_that_return_are_rejected_and_lose_nothing():
+    schedules = [play_out(OldDiskSchedule(seed, LayeredNode)) for seed in SEEDS]
+    assert sum(schedule.rejected for schedule in schedules) > len(SEEDS)
+
+
+def test_old_disks_that_are_not_superseded_lose_something():
+    """Few seeds find the loss. Search for another one after changing the schedule."""
+    with pytest.raises(Violation, match="a leader lacks"):
+        play_out(OldDiskSchedule(61, LayeredNode, supersedes=False))
 
 
 def cluster_that_knows(values: int) -> Cluster:
@@ -115,6 +128,49 @@ def test_silent_voter_elects_nobody_before_it_holds_everything():
     cluster.step([B, C])
     assert not cluster[C].leads
     assert cluster[C].core.non_voting_until
+
+
+def old_disk_meets_lagging_voter(*, supersedes: bool) -> Cluster:
+    """A commits entries with C's new disk while B lags. Then A stops, and C's old disk returns."""
+    cluster = cluster_that_knows(3)
+    old, new = cluster[C].files.after_kill(), CrashFiles()
+    cluster.network.remove(C)
+    leader = cluster[A].core
+    if supersedes:
+        wanted = with_minimum_index(leader.membership, C, cluster[A].last_index)
+        leader.change_membership(wanted, lambda results: None)
+    cluster.step([A, B])
+    point = RecoveryPoint(A, leader.term, cluster[A].last_index, membership=leader.membership)
+    format_non_voting("/raft", "sim", C, cluster.ids, new, point)
+    cluster.network.isolate(B, cluster.ids)
+    restart(cluster, C, new)
+    cluster.step([A, C])
+    put(cluster, 3)
+    cluster.step([A, C])
+    assert len(cluster.acknowledged()) == 6
+    cluster.network.remove(A)
+    restart(cluster, B, cluster[B].files.after_kill())
+    restart(cluster, C, old)
+    cluster.network.heal()
+    return cluster
+
+
+def test_old_disk_that_is_not_superseded_would_elect_a_leader_that_lacks_entries():
+    cluster = old_disk_meets_lagging_voter(supersedes=False)
+    cluster[B].campaign()
+    cluster.step([B, C])
+    assert cluster[B].leads
+    assert len(cluster.lost_on(B)) == 3
+
+
+@pytest.mark.parametrize("candidate", [B, C])
+def test_superseded_disk_stops_before_it_votes_or_is_elected(candidate):
+    cluster = old_disk_meets_lagging_voter(supersedes=True)
+    cluster[candidate].campaign()
+    with pytest.raises(NodeStopped, match="node 3 is superseded: metadata node 2 reports"):
+        cluster.step([B, C])
+    assert not cluster[B].leads
+    assert not cluster[C].leads
 
 
 def test_silence_survives_a_restart_and_ends_when_everything_is_there():

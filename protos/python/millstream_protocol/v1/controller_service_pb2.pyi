@@ -1718,6 +1718,45 @@ class AlterQuorumResponse(_message.Message):
 Global___AlterQuorumResponse: _TypeAlias = AlterQuorumResponse  # noqa: Y015
 
 @_typing.final
+class SupersedeFolderRequest(_message.Message):
+    """Names the voter whose disk is about to be replaced."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.int
+    """Id of the voter, which must be the caller."""
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SupersedeFolderRequest: _TypeAlias = SupersedeFolderRequest  # noqa: Y015
+
+@_typing.final
+class SupersedeFolderResponse(_message.Message):
+    """The change is committed."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SupersedeFolderResponse: _TypeAlias = SupersedeFolderResponse  # noqa: Y015
+
+@_typing.final
 class AlterSecurity(_message.Message):
     """Changes credentials, ACLs and quotas. The node that the client called has validated the change and hashed its secrets."""
 

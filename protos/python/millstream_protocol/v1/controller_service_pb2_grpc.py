@@ -66,6 +66,11 @@ class ControllerServiceStub:
                 request_serializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumRequest.SerializeToString,
                 response_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumResponse.FromString,
                 _registered_method=True)
+        self.SupersedeFolder = channel.unary_unary(
+                '/millstream_server.v1.ControllerService/SupersedeFolder',
+                request_serializer=millstream__server_dot_v1_dot_controller__service__pb2.SupersedeFolderRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.SupersedeFolderResponse.FromString,
+                _registered_method=True)
 
 
 class ControllerServiceServicer:
@@ -119,6 +124,14 @@ class ControllerServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SupersedeFolder(self, request, context):
+        """Makes the quorum reject the present folder of a stopped voter, before its disk is replaced. The active controller serves it. It
+        changes nothing below metadata version 18.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControllerServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -151,6 +164,11 @@ def add_ControllerServiceServicer_to_server(servicer, server):
                     servicer.AlterQuorum,
                     request_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumRequest.FromString,
                     response_serializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumResponse.SerializeToString,
+            ),
+            'SupersedeFolder': grpc.unary_unary_rpc_method_handler(
+                    servicer.SupersedeFolder,
+                    request_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.SupersedeFolderRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_controller__service__pb2.SupersedeFolderResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -317,6 +335,33 @@ class ControllerService:
             '/millstream_server.v1.ControllerService/AlterQuorum',
             millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumRequest.SerializeToString,
             millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SupersedeFolder(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.ControllerService/SupersedeFolder',
+            millstream__server_dot_v1_dot_controller__service__pb2.SupersedeFolderRequest.SerializeToString,
+            millstream__server_dot_v1_dot_controller__service__pb2.SupersedeFolderResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -53,6 +53,10 @@ class ControllerServiceStub:
     """Describes the quorum as this node sees it. Any metadata node serves it."""
     AlterQuorum: _grpc.UnaryUnaryMultiCallable[_controller_service_pb2.AlterQuorumRequest, _controller_service_pb2.AlterQuorumResponse]
     """Changes the members of the quorum on the active controller."""
+    SupersedeFolder: _grpc.UnaryUnaryMultiCallable[_controller_service_pb2.SupersedeFolderRequest, _controller_service_pb2.SupersedeFolderResponse]
+    """Makes the quorum reject the present folder of a stopped voter, before its disk is replaced. The active controller serves it. It
+    changes nothing below metadata version 18.
+    """
 
 @_typing.type_check_only
 class ControllerServiceAsyncStub(ControllerServiceStub):
@@ -79,6 +83,10 @@ class ControllerServiceAsyncStub(ControllerServiceStub):
     """Describes the quorum as this node sees it. Any metadata node serves it."""
     AlterQuorum: _aio.UnaryUnaryMultiCallable[_controller_service_pb2.AlterQuorumRequest, _controller_service_pb2.AlterQuorumResponse]  # type: ignore[assignment]
     """Changes the members of the quorum on the active controller."""
+    SupersedeFolder: _aio.UnaryUnaryMultiCallable[_controller_service_pb2.SupersedeFolderRequest, _controller_service_pb2.SupersedeFolderResponse]  # type: ignore[assignment]
+    """Makes the quorum reject the present folder of a stopped voter, before its disk is replaced. The active controller serves it. It
+    changes nothing below metadata version 18.
+    """
 
 class ControllerServiceServicer(metaclass=_abc_1.ABCMeta):
     """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
@@ -138,5 +146,15 @@ class ControllerServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_controller_service_pb2.AlterQuorumResponse, _abc.Awaitable[_controller_service_pb2.AlterQuorumResponse]]:
         """Changes the members of the quorum on the active controller."""
+
+    @_abc_1.abstractmethod
+    def SupersedeFolder(
+        self,
+        request: _controller_service_pb2.SupersedeFolderRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_controller_service_pb2.SupersedeFolderResponse, _abc.Awaitable[_controller_service_pb2.SupersedeFolderResponse]]:
+        """Makes the quorum reject the present folder of a stopped voter, before its disk is replaced. The active controller serves it. It
+        changes nothing below metadata version 18.
+        """
 
 def add_ControllerServiceServicer_to_server(servicer: ControllerServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

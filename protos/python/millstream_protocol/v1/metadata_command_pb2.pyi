@@ -1561,6 +1561,7 @@ class ImageSnapshot(_message.Message):
     CLOCK_FIELD_NUMBER: _builtins.int
     INITIAL_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     SCHEMAS_FIELD_NUMBER: _builtins.int
+    POSSIBLE_LOSSES_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1629,6 +1630,10 @@ class ImageSnapshot(_message.Message):
     def clock(self) -> _clock_pb2.ClockRecord:
         """Unset until the controller has stored the time."""
 
+    @_builtins.property
+    def possible_losses(self) -> _containers.RepeatedCompositeFieldContainer[Global___PossibleLossRecord]:
+        """The recent elections that may have lost acknowledged records, by topic id and partition. Empty below metadata version 18."""
+
     def __init__(
         self,
         *,
@@ -1654,14 +1659,45 @@ class ImageSnapshot(_message.Message):
         clock: _clock_pb2.ClockRecord | None = ...,
         initial_metadata_version: _builtins.int = ...,
         schemas: _builtins.bytes = ...,
+        possible_losses: _abc.Iterable[Global___PossibleLossRecord] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "initial_metadata_version", b"initial_metadata_version", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "schemas", b"schemas", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "clock", b"clock", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "initial_metadata_version", b"initial_metadata_version", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "possible_losses", b"possible_losses", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "schemas", b"schemas", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImageSnapshot: _TypeAlias = ImageSnapshot  # noqa: Y015
+
+@_typing.final
+class PossibleLossRecord(_message.Message):
+    """The latest election of a partition that may have lost acknowledged records."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    AGE_MS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Number of the partition."""
+    age_ms: _builtins.int
+    """How long the cluster has run since the election."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        age_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "partition", b"partition", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PossibleLossRecord: _TypeAlias = PossibleLossRecord  # noqa: Y015
 
 @_typing.final
 class NodeRecord(_message.Message):

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream_protocol.v1 import metadata_command_pb2 as millstream__server_dot_v1_dot_metadata__command__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fmillstream_server/v1/raft.proto\x12\x14millstream_server.v1\x1a+millstream_server/v1/metadata_command.proto\"\x87\x01\n\x13SendMessagesRequest\x12\x30\n\x05hello\x18\x01 \x01(\x0b\x32\x1f.millstream_server.v1.RaftHelloH\x00\x12\x36\n\x08messages\x18\x02 \x01(\x0b\x32\".millstream_server.v1.RaftMessagesH\x00\x42\x06\n\x04kind\"\x16\n\x14SendMessagesResponse\"\xe8\x01\n\tRaftHello\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_node_id\x18\x02 \x01(\r\x12\x12\n\nto_node_id\x18\x03 \x01(\r\x12\x0f\n\x07version\x18\x04 \x01(\t\x12\x46\n\x11metadata_versions\x18\x05 \x01(\x0b\x32+.millstream_server.v1.MetadataVersionReport\x12\x19\n\x11initial_voter_ids\x18\x06 \x03(\r\x12\x0f\n\x07\x61\x64\x64ress\x18\x07 \x01(\t\x12\x18\n\x10membership_index\x18\x08 \x01(\x04\"\x87\x02\n\x0eRaftMembership\x12\r\n\x05index\x18\x01 \x01(\x04\x12@\n\x06voters\x18\x02 \x03(\x0b\x32\x30.millstream_server.v1.RaftMembership.VotersEntry\x12\x44\n\x08learners\x18\x03 \x03(\x0b\x32\x32.millstream_server.v1.RaftMembership.LearnersEntry\x1a-\n\x0bVotersEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a/\n\rLearnersEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"C\n\x0cRaftMessages\x12\x33\n\x08messages\x18\x01 \x03(\x0b\x32!.millstream_server.v1.RaftMessage\"\xc2\x04\n\x0bRaftMessage\x12\x13\n\x0bsender_term\x18\x01 \x01(\x04\x12\x39\n\x0crequest_vote\x18\x02 \x01(\x0b\x32!.millstream_server.v1.RequestVoteH\x00\x12\x39\n\x0cvote_granted\x18\x03 \x01(\x0b\x32!.millstream_server.v1.VoteGrantedH\x00\x12=\n\x0e\x61ppend_entries\x18\x04 \x01(\x0b\x32#.millstream_server.v1.AppendEntriesH\x00\x12\x41\n\x10install_snapshot\x18\x05 \x01(\x0b\x32%.millstream_server.v1.InstallSnapshotH\x00\x12\x39\n\x0c\x61ppend_reply\x18\x06 \x01(\x0b\x32!.millstream_server.v1.AppendReplyH\x00\x12\x37\n\x0bterm_notice\x18\x07 \x01(\x0b\x32 .millstream_server.v1.TermNoticeH\x00\x12\x39\n\x0c\x65ntries_lost\x18\x08 \x01(\x0b\x32!.millstream_server.v1.EntriesLostH\x00\x12;\n\rleader_leaves\x18\t \x01(\x0b\x32\".millstream_server.v1.LeaderLeavesH\x00\x12\x32\n\x07history\x18\n \x01(\x0b\x32!.millstream_server.v1.RaftHistoryB\x06\n\x04kind\"e\n\x0bRaftHistory\x12\x17\n\nhistory_id\x18\x01 \x01(\x06H\x00\x88\x01\x01\x12\x16\n\x0eis_established\x18\x02 \x01(\x08\x12\x16\n\x0ehad_old_voters\x18\x03 \x01(\x08\x42\r\n\x0b_history_id\"J\n\x0bRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\"\x1b\n\x0bVoteGranted\x12\x0c\n\x04term\x18\x01 \x01(\x04\"9\n\tRaftEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"+\n\x0cRaftPosition\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\"\x9b\x01\n\rAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12\x34\n\x08previous\x18\x03 \x01(\x0b\x32\".millstream_server.v1.RaftPosition\x12\x30\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x1f.millstream_server.v1.RaftEntry\"g\n\x0fInstallSnapshot\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12\x30\n\x04part\x18\x03 \x01(\x0b\x32\".millstream_server.v1.SnapshotPart\"r\n\x0cSnapshotPart\x12\x30\n\x04last\x18\x01 \x01(\x0b\x32\".millstream_server.v1.RaftPosition\x12\x10\n\x08position\x18\x02 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\x12\x10\n\x08\x63omplete\x18\x04 \x01(\x08\"A\n\x0b\x41ppendReply\x12\x12\n\nnext_index\x18\x01 \x01(\x04\x12\x0f\n\x07success\x18\x02 \x01(\x08\x12\r\n\x05reset\x18\x03 \x01(\x08\"\x0c\n\nTermNotice\"(\n\x0b\x45ntriesLost\x12\x19\n\x11leader_last_index\x18\x01 \x01(\x04\"\x1d\n\x0cLeaderLeaves\x12\r\n\x05stand\x18\x01 \x01(\x08\x32v\n\x0bRaftService\x12g\n\x0cSendMessages\x12).millstream_server.v1.SendMessagesRequest\x1a*.millstream_server.v1.SendMessagesResponse(\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fmillstream_server/v1/raft.proto\x12\x14millstream_server.v1\x1a+millstream_server/v1/metadata_command.proto\"\x87\x01\n\x13SendMessagesRequest\x12\x30\n\x05hello\x18\x01 \x01(\x0b\x32\x1f.millstream_server.v1.RaftHelloH\x00\x12\x36\n\x08messages\x18\x02 \x01(\x0b\x32\".millstream_server.v1.RaftMessagesH\x00\x42\x06\n\x04kind\"\x16\n\x14SendMessagesResponse\"\xe8\x01\n\tRaftHello\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_node_id\x18\x02 \x01(\r\x12\x12\n\nto_node_id\x18\x03 \x01(\r\x12\x0f\n\x07version\x18\x04 \x01(\t\x12\x46\n\x11metadata_versions\x18\x05 \x01(\x0b\x32+.millstream_server.v1.MetadataVersionReport\x12\x19\n\x11initial_voter_ids\x18\x06 \x03(\r\x12\x0f\n\x07\x61\x64\x64ress\x18\x07 \x01(\t\x12\x18\n\x10membership_index\x18\x08 \x01(\x04\"\x91\x03\n\x0eRaftMembership\x12\r\n\x05index\x18\x01 \x01(\x04\x12@\n\x06voters\x18\x02 \x03(\x0b\x32\x30.millstream_server.v1.RaftMembership.VotersEntry\x12\x44\n\x08learners\x18\x03 \x03(\x0b\x32\x32.millstream_server.v1.RaftMembership.LearnersEntry\x12Q\n\x0fminimum_indexes\x18\x04 \x03(\x0b\x32\x38.millstream_server.v1.RaftMembership.MinimumIndexesEntry\x1a-\n\x0bVotersEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a/\n\rLearnersEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x35\n\x13MinimumIndexesEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"C\n\x0cRaftMessages\x12\x33\n\x08messages\x18\x01 \x03(\x0b\x32!.millstream_server.v1.RaftMessage\"\xfc\x04\n\x0bRaftMessage\x12\x13\n\x0bsender_term\x18\x01 \x01(\x04\x12\x39\n\x0crequest_vote\x18\x02 \x01(\x0b\x32!.millstream_server.v1.RequestVoteH\x00\x12\x39\n\x0cvote_granted\x18\x03 \x01(\x0b\x32!.millstream_server.v1.VoteGrantedH\x00\x12=\n\x0e\x61ppend_entries\x18\x04 \x01(\x0b\x32#.millstream_server.v1.AppendEntriesH\x00\x12\x41\n\x10install_snapshot\x18\x05 \x01(\x0b\x32%.millstream_server.v1.InstallSnapshotH\x00\x12\x39\n\x0c\x61ppend_reply\x18\x06 \x01(\x0b\x32!.millstream_server.v1.AppendReplyH\x00\x12\x37\n\x0bterm_notice\x18\x07 \x01(\x0b\x32 .millstream_server.v1.TermNoticeH\x00\x12\x39\n\x0c\x65ntries_lost\x18\x08 \x01(\x0b\x32!.millstream_server.v1.EntriesLostH\x00\x12;\n\rleader_leaves\x18\t \x01(\x0b\x32\".millstream_server.v1.LeaderLeavesH\x00\x12\x32\n\x07history\x18\n \x01(\x0b\x32!.millstream_server.v1.RaftHistory\x12\x18\n\x10membership_index\x18\x0b \x01(\x04\x12\x1e\n\x16receiver_minimum_index\x18\x0c \x01(\x04\x42\x06\n\x04kind\"e\n\x0bRaftHistory\x12\x17\n\nhistory_id\x18\x01 \x01(\x06H\x00\x88\x01\x01\x12\x16\n\x0eis_established\x18\x02 \x01(\x08\x12\x16\n\x0ehad_old_voters\x18\x03 \x01(\x08\x42\r\n\x0b_history_id\"J\n\x0bRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\"\x1b\n\x0bVoteGranted\x12\x0c\n\x04term\x18\x01 \x01(\x04\"9\n\tRaftEntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"+\n\x0cRaftPosition\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\"\x9b\x01\n\rAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12\x34\n\x08previous\x18\x03 \x01(\x0b\x32\".millstream_server.v1.RaftPosition\x12\x30\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x1f.millstream_server.v1.RaftEntry\"g\n\x0fInstallSnapshot\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12\x30\n\x04part\x18\x03 \x01(\x0b\x32\".millstream_server.v1.SnapshotPart\"r\n\x0cSnapshotPart\x12\x30\n\x04last\x18\x01 \x01(\x0b\x32\".millstream_server.v1.RaftPosition\x12\x10\n\x08position\x18\x02 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\x12\x10\n\x08\x63omplete\x18\x04 \x01(\x08\"A\n\x0b\x41ppendReply\x12\x12\n\nnext_index\x18\x01 \x01(\x04\x12\x0f\n\x07success\x18\x02 \x01(\x08\x12\r\n\x05reset\x18\x03 \x01(\x08\"\x0c\n\nTermNotice\"(\n\x0b\x45ntriesLost\x12\x19\n\x11leader_last_index\x18\x01 \x01(\x04\"\x1d\n\x0cLeaderLeaves\x12\r\n\x05stand\x18\x01 \x01(\x08\x32v\n\x0bRaftService\x12g\n\x0cSendMessages\x12).millstream_server.v1.SendMessagesRequest\x1a*.millstream_server.v1.SendMessagesResponse(\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,6 +36,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RAFTMEMBERSHIP_VOTERSENTRY']._serialized_options = b'8\001'
   _globals['_RAFTMEMBERSHIP_LEARNERSENTRY']._loaded_options = None
   _globals['_RAFTMEMBERSHIP_LEARNERSENTRY']._serialized_options = b'8\001'
+  _globals['_RAFTMEMBERSHIP_MINIMUMINDEXESENTRY']._loaded_options = None
+  _globals['_RAFTMEMBERSHIP_MINIMUMINDEXESENTRY']._serialized_options = b'8\001'
   _globals['_SENDMESSAGESREQUEST']._serialized_start=103
   _globals['_SENDMESSAGESREQUEST']._serialized_end=238
   _globals['_SENDMESSAGESRESPONSE']._serialized_start=240
@@ -43,39 +45,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RAFTHELLO']._serialized_start=265
   _globals['_RAFTHELLO']._serialized_end=497
   _globals['_RAFTMEMBERSHIP']._serialized_start=500
-  _globals['_RAFTMEMBERSHIP']._serialized_end=763
-  _globals['_RAFTMEMBERSHIP_VOTERSENTRY']._serialized_start=669
-  _globals['_RAFTMEMBERSHIP_VOTERSENTRY']._serialized_end=714
-  _globals['_RAFTMEMBERSHIP_LEARNERSENTRY']._serialized_start=716
-  _globals['_RAFTMEMBERSHIP_LEARNERSENTRY']._serialized_end=763
-  _globals['_RAFTMESSAGES']._serialized_start=765
-  _globals['_RAFTMESSAGES']._serialized_end=832
-  _globals['_RAFTMESSAGE']._serialized_start=835
-  _globals['_RAFTMESSAGE']._serialized_end=1413
-  _globals['_RAFTHISTORY']._serialized_start=1415
-  _globals['_RAFTHISTORY']._serialized_end=1516
-  _globals['_REQUESTVOTE']._serialized_start=1518
-  _globals['_REQUESTVOTE']._serialized_end=1592
-  _globals['_VOTEGRANTED']._serialized_start=1594
-  _globals['_VOTEGRANTED']._serialized_end=1621
-  _globals['_RAFTENTRY']._serialized_start=1623
-  _globals['_RAFTENTRY']._serialized_end=1680
-  _globals['_RAFTPOSITION']._serialized_start=1682
-  _globals['_RAFTPOSITION']._serialized_end=1725
-  _globals['_APPENDENTRIES']._serialized_start=1728
-  _globals['_APPENDENTRIES']._serialized_end=1883
-  _globals['_INSTALLSNAPSHOT']._serialized_start=1885
-  _globals['_INSTALLSNAPSHOT']._serialized_end=1988
-  _globals['_SNAPSHOTPART']._serialized_start=1990
-  _globals['_SNAPSHOTPART']._serialized_end=2104
-  _globals['_APPENDREPLY']._serialized_start=2106
-  _globals['_APPENDREPLY']._serialized_end=2171
-  _globals['_TERMNOTICE']._serialized_start=2173
-  _globals['_TERMNOTICE']._serialized_end=2185
-  _globals['_ENTRIESLOST']._serialized_start=2187
-  _globals['_ENTRIESLOST']._serialized_end=2227
-  _globals['_LEADERLEAVES']._serialized_start=2229
-  _globals['_LEADERLEAVES']._serialized_end=2258
-  _globals['_RAFTSERVICE']._serialized_start=2260
-  _globals['_RAFTSERVICE']._serialized_end=2378
+  _globals['_RAFTMEMBERSHIP']._serialized_end=901
+  _globals['_RAFTMEMBERSHIP_VOTERSENTRY']._serialized_start=752
+  _globals['_RAFTMEMBERSHIP_VOTERSENTRY']._serialized_end=797
+  _globals['_RAFTMEMBERSHIP_LEARNERSENTRY']._serialized_start=799
+  _globals['_RAFTMEMBERSHIP_LEARNERSENTRY']._serialized_end=846
+  _globals['_RAFTMEMBERSHIP_MINIMUMINDEXESENTRY']._serialized_start=848
+  _globals['_RAFTMEMBERSHIP_MINIMUMINDEXESENTRY']._serialized_end=901
+  _globals['_RAFTMESSAGES']._serialized_start=903
+  _globals['_RAFTMESSAGES']._serialized_end=970
+  _globals['_RAFTMESSAGE']._serialized_start=973
+  _globals['_RAFTMESSAGE']._serialized_end=1609
+  _globals['_RAFTHISTORY']._serialized_start=1611
+  _globals['_RAFTHISTORY']._serialized_end=1712
+  _globals['_REQUESTVOTE']._serialized_start=1714
+  _globals['_REQUESTVOTE']._serialized_end=1788
+  _globals['_VOTEGRANTED']._serialized_start=1790
+  _globals['_VOTEGRANTED']._serialized_end=1817
+  _globals['_RAFTENTRY']._serialized_start=1819
+  _globals['_RAFTENTRY']._serialized_end=1876
+  _globals['_RAFTPOSITION']._serialized_start=1878
+  _globals['_RAFTPOSITION']._serialized_end=1921
+  _globals['_APPENDENTRIES']._serialized_start=1924
+  _globals['_APPENDENTRIES']._serialized_end=2079
+  _globals['_INSTALLSNAPSHOT']._serialized_start=2081
+  _globals['_INSTALLSNAPSHOT']._serialized_end=2184
+  _globals['_SNAPSHOTPART']._serialized_start=2186
+  _globals['_SNAPSHOTPART']._serialized_end=2300
+  _globals['_APPENDREPLY']._serialized_start=2302
+  _globals['_APPENDREPLY']._serialized_end=2367
+  _globals['_TERMNOTICE']._serialized_start=2369
+  _globals['_TERMNOTICE']._serialized_end=2381
+  _globals['_ENTRIESLOST']._serialized_start=2383
+  _globals['_ENTRIESLOST']._serialized_end=2423
+  _globals['_LEADERLEAVES']._serialized_start=2425
+  _globals['_LEADERLEAVES']._serialized_end=2454
+  _globals['_RAFTSERVICE']._serialized_start=2456
+  _globals['_RAFTSERVICE']._serialized_end=2574
 # @@protoc_insertion_point(module_scope)

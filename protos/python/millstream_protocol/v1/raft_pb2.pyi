@@ -168,9 +168,30 @@ class RaftMembership(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class MinimumIndexesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     INDEX_FIELD_NUMBER: _builtins.int
     VOTERS_FIELD_NUMBER: _builtins.int
     LEARNERS_FIELD_NUMBER: _builtins.int
+    MINIMUM_INDEXES_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Index of the entry that introduced this membership. Zero: the initial voters."""
     @_builtins.property
@@ -181,16 +202,21 @@ class RaftMembership(_message.Message):
     def learners(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]:
         """The host:port of each learner, by node id. A learner receives the log, but counts for no majority."""
 
+    @_builtins.property
+    def minimum_indexes(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """By node id: a folder of that node is superseded if its newest membership has a lower index. Empty below metadata version 18."""
+
     def __init__(
         self,
         *,
         index: _builtins.int = ...,
         voters: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         learners: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
+        minimum_indexes: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "learners", b"learners", "voters", b"voters"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "learners", b"learners", "minimum_indexes", b"minimum_indexes", "voters", b"voters"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -236,8 +262,14 @@ class RaftMessage(_message.Message):
     ENTRIES_LOST_FIELD_NUMBER: _builtins.int
     LEADER_LEAVES_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_INDEX_FIELD_NUMBER: _builtins.int
+    RECEIVER_MINIMUM_INDEX_FIELD_NUMBER: _builtins.int
     sender_term: _builtins.int
     """The sender's current term when it sent the message."""
+    membership_index: _builtins.int
+    """Index of the sender's newest membership. Zero in releases up to 0.7.0."""
+    receiver_minimum_index: _builtins.int
+    """The receiver's entry in the `minimum_indexes` of that membership. A receiver with an older membership stops."""
     @_builtins.property
     def request_vote(self) -> Global___RequestVote:
         """A candidate requests a vote."""
@@ -287,10 +319,12 @@ class RaftMessage(_message.Message):
         entries_lost: Global___EntriesLost | None = ...,
         leader_leaves: Global___LeaderLeaves | None = ...,
         history: Global___RaftHistory | None = ...,
+        membership_index: _builtins.int = ...,
+        receiver_minimum_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "history", b"history", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "request_vote", b"request_vote", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "history", b"history", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "request_vote", b"request_vote", "sender_term", b"sender_term", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_reply", b"append_reply", "entries_lost", b"entries_lost", "history", b"history", "install_snapshot", b"install_snapshot", "kind", b"kind", "leader_leaves", b"leader_leaves", "membership_index", b"membership_index", "receiver_minimum_index", b"receiver_minimum_index", "request_vote", b"request_vote", "sender_term", b"sender_term", "term_notice", b"term_notice", "vote_granted", b"vote_granted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["request_vote", "vote_granted", "append_entries", "install_snapshot", "append_reply", "term_notice", "entries_lost", "leader_leaves"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015

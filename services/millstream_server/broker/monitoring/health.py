@@ -59,6 +59,7 @@ def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
                 partition.target,
                 reports.transaction_ages_ms.get((topic.topic_id, partition.number), 0),
                 partition.damaged,
+                (topic.topic_id, partition.number) in image.possible_losses,
             )
             # A finding names only its first few partitions, so the users' topics come first.
             for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))

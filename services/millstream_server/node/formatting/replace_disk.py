@@ -3,10 +3,16 @@ its disk.
 
 This works only while every other metadata node is running and has all committed entries, so that
 nothing depends on the lost disk. Raft's ``joining/disk_recovery.py`` explains why that is enough.
+The voters first store that the lost disk is superseded, so that they reject it if it returns.
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable, Mapping
 
+import grpc
+
+from millstream_protocol.v1 import controller_service_pb2 as controller
+from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
 from millstream_raft.joining.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
 from millstream_raft.storage.directory import format_non_voting, is_formatted, is_replaceable
 from millstream_server.node.config import NodeConfig
@@ -15,11 +21,17 @@ from millstream_server.node.formatting.format import AlreadyFormattedError, lock
 from millstream_server.node.network.node_dial import dial_of
 from millstream_server.node.quorum.joining import EntryCommitter
 from millstream_server.node.quorum.voter_reports import VoterReporter, without
+from millstream_server.runtime.network.channels import Dial
 from millstream_server.runtime.system.interfaces import Files
 
 #: Long enough for an election to finish.
 _RETRY_S = 5.0
 _PAUSE_S = 0.25
+_SUPERSEDE_TIMEOUT_S = 10.0
+
+#: Makes the leader among these voters (addresses by node id) supersede the folder of a node.
+#: Returns False if no voter does so.
+FolderSuperseder = Callable[[int, Mapping[int, str], Dial], Awaitable[bool]]
 
 
 async def replace_disk(
@@ -27,6 +39,7 @@ async def replace_disk(
     files: Files,
     report_voters: VoterReporter,
     commit_entry: EntryCommitter,
+    supersede_folder: FolderSuperseder,
     *,
     retry_s: float = _RETRY_S,
 ) -> FolderIdentity:
@@ -43,6 +56,15 @@ async def replace_disk(
                 f"{folder.metadata_path} already has data: if it is corrupt, move it away first. "
                 f"If the node belongs to another history, move all of {folder.path} away"
             )
+        # A replacement that fails this check leaves the old disk usable.
+        await _recovery_point(config, cluster_id, report_voters, commit_entry, retry_s)
+        others = without(config.voters, config.node_id)
+        if not await supersede_folder(config.node_id, others, dial_of(config)):
+            raise DataFolderError(
+                "the disk cannot be replaced now: the metadata nodes did not store that the old "
+                f"disk is superseded. Check that node {config.node_id} is stopped, and try again"
+            )
+        # The second check also proves that every other voter has the new membership.
         identity, point = await _recovery_point(
             config, cluster_id, report_voters, commit_entry, retry_s
         )
@@ -57,6 +79,23 @@ async def replace_disk(
         # A broker in the same folder keeps its history.
         folder.write_identity(folder.read_identity() or identity)
     return identity
+
+
+async def supersede_folder(node_id: int, voters: Mapping[int, str], dial: Dial) -> bool:
+    """Ask the voters over the network; see ``FolderSuperseder``."""
+
+    async def ask(voter_id: int, address: str) -> bool:
+        async with dial(voter_id, address, ()) as channel:
+            method = controller_grpc.ControllerServiceStub(channel).SupersedeFolder
+            request = controller.SupersedeFolderRequest(node_id=node_id)
+            try:
+                await method(request, timeout=_SUPERSEDE_TIMEOUT_S)
+            except grpc.aio.AioRpcError as error:
+                # A voter of release 0.7.0 holds the version at which there is nothing to store.
+                return error.code() is grpc.StatusCode.UNIMPLEMENTED
+            return True
+
+    return any(await asyncio.gather(*(ask(*voter) for voter in voters.items())))
 
 
 def _known_cluster_id(folder: DataFolder, config: NodeConfig) -> str:

@@ -10,6 +10,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_raft.directory_errors import ForeignDirectory
+from millstream_server.node.formatting.replace_disk import supersede_folder
+from millstream_server.runtime.network.channels import dial_plaintext
 from tests.fakes.metadata_quorum import Quorum
 from tests.fakes.raft_cluster import NodeStopped, stop_node
 from tests.waiting import until
@@ -59,6 +61,63 @@ async def test_an_added_node_becomes_a_voter_and_repeating_the_request_changes_n
     assert quorum.apps[1].consensus.membership == membership
     with pytest.raises(ServiceError, match="quorum move"):
         await alter(ADD, 2, "127.0.0.1:1")
+
+
+async def test_an_addition_supersedes_the_earlier_folders_of_the_id(quorum, alter):
+    address = quorum.prepare(2)
+    await quorum.start(1)
+    await quorum.start(2)
+    await until(lambda: quorum.apps[1].controller.image.metadata_version == LATEST_VERSION)
+    await add(alter, 2, address)
+    assert quorum.apps[1].consensus.membership.minimum_indexes[2] > 0
+
+
+async def test_a_move_supersedes_the_old_copy_and_the_moved_folder_restarts(tmp_path):
+    three = Quorum(tmp_path, 3)
+    await asyncio.gather(*map(three.start, (1, 2, 3)))
+    operator = three.view()
+    try:
+        await until(lambda: three.apps[3].controller.image.metadata_version == LATEST_VERSION)
+        before = three.apps[3].consensus.membership.index
+        move = public.AlterQuorumRequest(change=MOVE, node_id=3, address=dict(three.voters)[3])
+        await operator.alter_quorum(pb.AlterQuorumRequest(change=move), 60_000, None)
+        await three.stop(3)
+        await three.start(3)
+        await until(lambda: three.apps[3].consensus.committed_membership.minimum_indexes)
+
+        consensus = three.apps[1].consensus
+        await until(lambda: consensus.membership.minimum_indexes)
+        hello = wire.RaftHello(from_node_id=3, membership_index=before)
+        hello.metadata_versions.supported = LATEST_VERSION
+        with pytest.raises(ServiceError, match="folder of node 3 is superseded"):
+            consensus.check_caller(hello)
+    finally:
+        await operator.stop()
+        await asyncio.gather(*map(three.stop, list(three.apps)))
+
+
+@pytest.mark.parametrize("version", [OLDEST_VERSION, LATEST_VERSION])
+async def test_only_a_stopped_voter_is_superseded_and_only_once_all_voters_can_check_it(
+    tmp_path, version
+):
+    three = Quorum(tmp_path, 3)
+    await asyncio.gather(*(three.start(node_id, version) for node_id in (1, 2, 3)))
+    try:
+        await until(lambda: three.active() is not None)
+        leader = three.apps[three.active()]
+        await until(lambda: leader.controller.image.metadata_version == version)
+        lost = min({1, 2, 3} - {three.active()})
+        others = {node_id: address for node_id, address in three.voters if node_id != lost}
+        is_held = version == OLDEST_VERSION
+        await until(lambda: leader.consensus.status().voters[lost].connected)
+        assert await supersede_folder(lost, others, dial_plaintext) == is_held
+        assert leader.consensus.membership.index == 0
+        await three.stop(lost)
+        await until(lambda: not leader.consensus.status().voters[lost].connected)
+        assert await supersede_folder(lost, others, dial_plaintext)
+        assert leader.consensus.membership.minimum_indexes.keys() == (set() if is_held else {lost})
+    finally:
+        await asyncio.gather(*map(three.stop, list(three.apps)))
 
 
 async def test_a_node_that_cannot_catch_up_stays_a_learner_and_can_be_removed(quorum, alter):

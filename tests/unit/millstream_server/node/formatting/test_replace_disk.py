@@ -55,11 +55,22 @@ async def never_committed(asked: Mapping[int, str], dial: Dial) -> bool:
     return False
 
 
+async def superseded(node_id: int, asked: Mapping[int, str], dial: Dial) -> bool:
+    assert (node_id, asked) == (3, {1: "h:1", 2: "h:2"})
+    return True
+
+
+async def never_superseded(node_id: int, asked: Mapping[int, str], dial: Dial) -> bool:
+    return False
+
+
 async def replace_it(
     settings: NodeConfig, *rounds: Mapping[int, VoterReport], retry_s: float = LIMIT_S
 ) -> FolderIdentity:
     given = rounds or ({1: GOOD, 2: GOOD},)
-    return await replace_disk(settings, SystemFiles(), voters(*given), committed, retry_s=retry_s)
+    return await replace_disk(
+        settings, SystemFiles(), voters(*given), committed, superseded, retry_s=retry_s
+    )
 
 
 async def test_a_node_with_a_new_disk_does_not_vote_at_first(tmp_path: Path) -> None:
@@ -88,7 +99,16 @@ async def test_a_node_without_a_cluster_id_rejects_voters_of_two_clusters(tmp_pa
 async def test_needs_a_leader_that_commits(tmp_path: Path) -> None:
     agreed = voters({1: GOOD, 2: GOOD})
     with pytest.raises(DataFolderError, match="the metadata nodes have no leader with a majority"):
-        await replace_disk(config(tmp_path), SystemFiles(), agreed, never_committed, retry_s=0.3)
+        await replace_disk(
+            config(tmp_path), SystemFiles(), agreed, never_committed, superseded, retry_s=0.3
+        )
+
+
+async def test_no_folder_is_formatted_unless_the_old_one_is_superseded(tmp_path: Path) -> None:
+    agreed = voters({1: GOOD, 2: GOOD})
+    with pytest.raises(DataFolderError, match="did not store that the old disk is superseded"):
+        await replace_disk(config(tmp_path), SystemFiles(), agreed, committed, never_superseded)
+    assert not (tmp_path / "metadata").exists()
 
 
 async def test_refusal_changes_nothing(tmp_path: Path) -> None:
