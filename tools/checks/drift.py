@@ -40,7 +40,8 @@ def comparable(objects: Objects) -> dict[str, Any]:
     result = {
         f"{item['kind']} {item['metadata']['name']}": _normalized(item)
         for item in objects
-        if item["kind"] != "ConfigMap"
+        # Only the chart has a Job, which provisions the cluster.
+        if item["kind"] not in ("ConfigMap", "Job")
     }
     manifests = read_manifests(objects)
     for pod in (pod for workload in manifests.sets for pod in workload.pods()):

@@ -297,7 +297,12 @@ def test_the_job_revokes_the_grants_of_the_last_removed_entry(upgrade):
     removed = upgrade(granted, AUTH)
     assert provisioning(removed)[2] == {"source": "helm", "topics": [], "users": [], "acls": []}
     assert confirmation(upgrade(AUTH, f"{AUTH},{confirmation(removed)}")) is None
-    assert "provisioning" not in json.dumps([each["metadata"] for each in upgrade(AUTH, AUTH)])
+
+
+def test_without_entries_the_job_runs_only_if_helm_cannot_see_the_release(render_against):
+    assert "provisioning" not in json.dumps([each["metadata"] for each in render_against([], AUTH)])
+    _, _, declaration = provisioning(render_chart("--set", AUTH))
+    assert declaration == {"source": "helm", "topics": [], "users": [], "acls": []}
 
 
 def test_repeating_a_failed_upgrade_does_not_skip_its_revocations(upgrade):

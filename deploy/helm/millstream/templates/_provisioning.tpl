@@ -5,7 +5,9 @@
   {{- $hasAlerts := or (.alerts).rules (.alerts).destinations (.alerts).prune -}}
   {{- /* The upgrade that removes the last entries must revoke their grants, and so must its repetitions after a failure. */ -}}
   {{- $installed := include "millstream.installedProvisioning" $ | fromJson -}}
-  {{- $mayRevoke := and $.Values.auth.enabled (or $installed.hasAcls .confirm (and $installed.source (include "millstream.provisioningLogsIn" $))) -}}
+  {{- /* `helm template` cannot see the installed release, which may therefore have declared grants. */ -}}
+  {{- $mayHaveGranted := or $installed.source (not (include "millstream.isConnected" $)) -}}
+  {{- $mayRevoke := and $.Values.auth.enabled (or $installed.hasAcls .confirm (and $mayHaveGranted (include "millstream.provisioningLogsIn" $))) -}}
   {{- if or .topics .users .acls .parsers .policies $hasAlerts $mayRevoke -}}
     {{- $users := list -}}
     {{- range $index, $user := .users -}}
