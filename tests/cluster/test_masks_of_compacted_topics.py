@@ -119,6 +119,11 @@ def test_compacting_a_topic_with_rewritten_keys_needs_a_confirmation(start, run)
     assert code != 0
     assert "rewritten the keys of 1 record" in printed
     assert run(address, command.format("shop.customers"))[0] == 0
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("logs.cards", 1)])
+        admin.create_policy(Policy("logged", "logs.cards", mask=["card-number"]))
+    stored(address, "logs.cards", b"paid", key=b"\x0a\x10" + CARD + b"\x10\x01")
+    assert "rewritten the keys of 1 record" in run(address, command.format("logs.cards"))[1]
 
 
 def test_the_printed_erase_command_omits_compacted_topics(start, run):

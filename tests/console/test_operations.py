@@ -108,6 +108,16 @@ def test_a_lower_retention_shows_how_much_it_deletes(page, admin, producer):
     expect(dialog).to_contain_text(re.compile(r"deletes about \d+ B of records \(3 offsets\)"))
 
 
+def test_compaction_shows_the_records_whose_keys_a_mask_has_rewritten(page, admin, producer):
+    admin.create_topics([NewTopic("merged", 1)])
+    for key in ("MASKED-cards", "MASKED-cards", "ann"):
+        producer.send("merged", "paid", key=key).result()
+    visit(page, "topics/merged?tab=settings")
+    dialog = open_dialog(page, "Change cleanup.policy")
+    field(dialog, "Value").fill("compact")
+    expect(dialog).to_contain_text("A mask has rewritten the keys of 2 records.")
+
+
 @pytest.mark.full
 def test_a_record_is_sent_to_an_added_partition(page, admin):
     admin.create_topics([NewTopic("grown", 1)])

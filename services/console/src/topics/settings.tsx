@@ -1,11 +1,14 @@
 /** The settings of a topic, with the origin of each value. */
 
+import { create } from "@bufbuild/protobuf";
 import { type ConfigEntry, ConfigSource } from "@millstream/v1/metadata_service_pb";
+import { PolicySchema } from "@millstream/v1/policy_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { Pencil } from "lucide-react";
 import { useState } from "react";
 import { metadata, monitoring, visible } from "../api/clients";
 import { useSettings } from "../api/queries";
+import { usePolicyTest } from "../policies/queries";
 import { bytes, counted } from "../text/numbers";
 import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
@@ -23,7 +26,9 @@ const ORIGINS: Partial<Record<ConfigSource, string>> = {
 };
 // The settings that decide which records are deleted, or can be lost.
 const DESTRUCTIVE =
-  /(?<!local\.)retention|cleanup|compaction|unclean|remote\.(storage|log\.delete)/;
+  /(?<!local\.)retention|cleanup|compaction|dead\.letter|unclean|remote\.(storage|log\.delete)/;
+// In binary data, a mask writes asterisks. The command line has the same query.
+const MASKED_KEYS = 'key~"MASKED-|[*]{3}"';
 
 export function Settings({ name, mayChange }: { name: string; mayChange: boolean }) {
   const [edited, setEdited] = useState<ConfigEntry>();
@@ -102,6 +107,11 @@ function SettingDialog({
   const [inherits, setInherits] = useState(false);
   const isDestructive = DESTRUCTIVE.test(key);
   const movesKeys = key === "key.partitioner";
+  const startsCompaction =
+    key === "cleanup.policy" &&
+    !inherits &&
+    value.includes("compact") &&
+    !entry.value.includes("compact");
   const change = inherits ? { topic, unset: [key] } : { topic, set: { [key]: value.trim() } };
   const preview = useQuery({
     queryKey: ["retention", change],
@@ -153,6 +163,30 @@ function SettingDialog({
             ` There is no estimate for ${counted(lost.missingPartitionCount, "partition")}.`}
         </Notice>
       )}
+      {startsCompaction && <MaskedKeysNotice topic={topic} />}
     </FormDialog>
+  );
+}
+
+/** Warns if a mask has replaced different keys with the same text. */
+function MaskedKeysNotice({ topic }: { topic: string }) {
+  // The test of a drop counts the stored records that match its condition.
+  const { data } = usePolicyTest(
+    create(PolicySchema, {
+      topics: [topic],
+      where: MASKED_KEYS,
+      action: { case: "drop", value: {} },
+    }),
+  );
+  if (data && !data.affectedLines && data.failures.length === 0) {
+    return null;
+  }
+  return (
+    <Notice tone="warning">
+      {data?.affectedLines
+        ? `A mask has rewritten the keys of ${counted(data.affectedLines, "record")}.`
+        : "A mask may have rewritten keys."}{" "}
+      Compaction keeps only the last record of those that now have the same key.
+    </Notice>
   );
 }

@@ -12,10 +12,17 @@ if TYPE_CHECKING:
 
 #: The amount if a lower retention deletes no record at once.
 NOTHING = "nothing (all records are still within the new limit)"
-_MASKED_KEYS = "key=*MASKED-*"
+# In binary data, a mask writes asterisks. The console has the same query.
+_MASKED_KEYS = 'key~"MASKED-|[*]{3}"'
 _COUNT_S = 10.0
 _RETENTION_KEYS = frozenset(
-    {"cleanup.policy", "remote.storage.enable", "retention.bytes", "retention.ms"}
+    {
+        "cleanup.policy",
+        "dead.letter.sources",
+        "remote.storage.enable",
+        "retention.bytes",
+        "retention.ms",
+    }
 )
 # For each limit: a bare number below this probably lacks its unit, the unit that it has, and the
 # unit that was probably meant.
