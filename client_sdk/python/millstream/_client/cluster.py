@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from millstream._errors import LeaderNotAvailableError, UnknownPartitionError, UnknownTopicError
+from millstream.shared.limits import RECORD_BYTES_DEFAULT
 from millstream.v1 import metadata_service_pb2 as pb
 
 
@@ -173,6 +174,8 @@ class ClusterCache:
         self.interrupted = False
         # True after the first message.
         self.known = False
+        # The max.message.bytes of the topics that do not set it.
+        self.default_max_message_bytes = RECORD_BYTES_DEFAULT
         self.nodes: dict[int, NodeInfo] = {}
         self.topics: dict[str, TopicInfo] = {}
         self.topics_by_id: dict[bytes, TopicInfo] = {}
@@ -200,6 +203,8 @@ class ClusterCache:
             self._forget()
         if message.cluster_id:
             self.cluster_id = message.cluster_id
+        if message.default_max_message_bytes:
+            self.default_max_message_bytes = message.default_max_message_bytes
         version = message.version
         if message.history and version >= self.version:
             self.history = message.history

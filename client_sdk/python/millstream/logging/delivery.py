@@ -30,6 +30,7 @@ from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shortening import shorten
 from millstream.record import CODEC_NUMBERS, UnsupportedCodecError
 from millstream.record.compression import require_codec
+from millstream.shared.limits import RECORD_BYTES_MAX
 
 # The longest wait for a connection or for metadata.
 BLOCK_S = 1.0
@@ -37,8 +38,9 @@ _RECEIPT_WAIT_S = 0.1
 _FOREVER_MS = 2**31 - 1
 _SHORTENED_BYTES_MIN = 128
 
-#: Returns the records for each of some lines, or None if each line is one record.
-SplitLines = Callable[[list[Line], Producer], list[list[Line]] | None]
+#: Returns the records for each of some lines, or None if each line is one record. The number is a
+#: limit on the size of a record, which applies besides the topic's.
+SplitLines = Callable[[list[Line], Producer, int], list[list[Line]] | None]
 
 
 def import_codecs(compression_type: str) -> None:
@@ -75,8 +77,12 @@ class Delivery:
         """Without ``split``, a line that is too large is shortened."""
         self._topic = topic
         self._split = split
-        # The list, until the topic's limit is known and ``split`` has seen it.
-        self._unsplit: list[Line] = []
+        # False until the topic's limit is known, and ``split`` has seen the unsent lines.
+        self._is_split = False
+        # The limit can be lowered while lines are in flight. Each rejection then halves this size.
+        self._piece_bytes_max = RECORD_BYTES_MAX
+        # The size of the largest line that was rejected since the last split.
+        self._rejected_bytes = 0
         # If the list was split, the index after the last record of each line.
         self._line_ends: list[int] = []
         self._options = {
@@ -140,11 +146,10 @@ class Delivery:
 
     def begin(self, lines: list[Line]) -> None:
         """Begin the next list."""
-        self._unsplit = lines
+        self._is_split = False
+        self._piece_bytes_max = RECORD_BYTES_MAX
+        self._rejected_bytes = 0
         self._line_ends = []
-        self._set_records(lines)
-
-    def _set_records(self, lines: list[Line]) -> None:
         self._unsent.clear()
         self._whole_values.clear()
         self._count = 0
@@ -199,7 +204,8 @@ class Delivery:
                 ignore_failures(self._producer)
             # An error that concerns the topic is raised here, and is not blamed on a line.
             self._producer.partitions_for(self._topic)
-            self._split_list(self._producer)
+            if self._split and not self._is_split:
+                self._split_unsent(self._split, self._producer)
             while self._unsent:
                 try:
                     self._send_first_run(self._producer)
@@ -210,11 +216,28 @@ class Delivery:
         except MillstreamError as error:
             self.error = error
 
-    def _split_list(self, producer: Producer) -> None:
-        if self._split and self._unsplit and (records := self._split(self._unsplit, producer)):
-            self._line_ends = list(accumulate(map(len, records)))
-            self._set_records(list(chain.from_iterable(records)))
-        self._unsplit = []
+    def _split_unsent(self, split: SplitLines, producer: Producer) -> None:
+        """Replace the unsent lines that are too long with their pieces, and renumber the list."""
+        if self._rejected_bytes:
+            half = min(self._piece_bytes_max, self._rejected_bytes) // 2
+            self._piece_bytes_max = max(_SHORTENED_BYTES_MIN, half)
+        pieces: dict[int, list[Line]] = {}
+        for run in self._unsent:
+            records = split(run.lines, producer, self._piece_bytes_max)
+            pieces.update(enumerate(records or (), run.start))
+        self._is_split = True
+        self._rejected_bytes = 0
+        if not pieces:
+            return
+        counts = (len(pieces[index]) if index in pieces else 1 for index in range(self._count))
+        new_indexes = list(accumulate(counts, initial=0))
+        for _ in range(len(self._unsent)):
+            run = self._unsent.popleft()
+            lines = (pieces.get(index, [line]) for index, line in enumerate(run.lines, run.start))
+            self._unsent.append(_Run(new_indexes[run.start], list(chain.from_iterable(lines))))
+        self._line_ends = [new_indexes[end] for end in self._line_ends] or new_indexes[1:]
+        self._settled = new_indexes[self._settled]
+        self._count = new_indexes[-1]
 
     def _send_first_run(self, producer: Producer) -> None:
         """Pass the first unsent run to the producer. After an error, its rest remains first."""
@@ -262,8 +285,15 @@ class Delivery:
             for number, line in enumerate(run.lines):
                 error = batch.error_of(place + number)
                 index = run.start + number
-                if error is not None and (retry := self._line_to_retry(index, line, error)):
+                if isinstance(error, RecordTooLargeError) and self._can_split():
+                    self._is_split = False
+                    self._rejected_bytes = max(self._rejected_bytes, len(line.value), 1)
+                    self._retry(index, line)
+                elif error is not None and (retry := self._line_to_retry(index, line, error)):
                     self._retry(index, retry)
+
+    def _can_split(self) -> bool:
+        return self._split is not None and self._piece_bytes_max > _SHORTENED_BYTES_MIN
 
     def _retry(self, index: int, line: Line) -> None:
         """The pieces of a line stay in one run, so that they share a batch again."""

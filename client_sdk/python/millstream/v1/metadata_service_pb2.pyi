@@ -532,6 +532,7 @@ class WatchClusterResponse(_message.Message):
     MISSING_TOPICS_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
     DIVERGED_FIELD_NUMBER: _builtins.int
+    DEFAULT_MAX_MESSAGE_BYTES_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Version of the image after this message."""
     complete: _builtins.bool
@@ -545,6 +546,8 @@ class WatchClusterResponse(_message.Message):
     epochs and offsets that the client knows are then invalid. The client must accept this message regardless of its version, and
     must not commit or continue reading from its old positions. Without this flag, a lower version only means that the node lags.
     """
+    default_max_message_bytes: _builtins.int
+    """In the first message, the `max.message.bytes` of the topics that do not set it. Release 0.7.0 sends 0."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
         """Nodes added or changed."""
@@ -578,10 +581,11 @@ class WatchClusterResponse(_message.Message):
         missing_topics: _abc.Iterable[_builtins.str] | None = ...,
         history: _builtins.bytes = ...,
         diverged: _builtins.bool = ...,
+        default_max_message_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "complete", b"complete", "diverged", b"diverged", "history", b"history", "missing_topics", b"missing_topics", "nodes", b"nodes", "removed_node_ids", b"removed_node_ids", "removed_topic_ids", b"removed_topic_ids", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "complete", b"complete", "default_max_message_bytes", b"default_max_message_bytes", "diverged", b"diverged", "history", b"history", "missing_topics", b"missing_topics", "nodes", b"nodes", "removed_node_ids", b"removed_node_ids", "removed_topic_ids", b"removed_topic_ids", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

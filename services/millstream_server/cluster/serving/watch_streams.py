@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.delta import Delta
+from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -72,7 +73,10 @@ class WatchStreams:
                 await self._catch_up()
             unsubscribe = self._plane.subscribe(note)
             changed.clear()
-            for part in in_parts(watch.first(self._plane.image, seen)):
+            first = watch.first(self._plane.image, seen)
+            defaults = topic_config.settings({}, self._config.topic_configs)
+            first.default_max_message_bytes = defaults.max_message_bytes
+            for part in in_parts(first):
                 yield part
             while True:
                 await changed.wait()

@@ -2,14 +2,11 @@
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from time import monotonic
 from typing import NamedTuple, Protocol
 
 from millstream import (
-    Admin,
-    PermissionDeniedError,
     Producer,
     ProducerConfig,
     Receipt,
@@ -17,8 +14,8 @@ from millstream import (
     TimedOutError,
     UnknownTopicError,
 )
-from millstream.shared.limits import RECORD_BYTES_MAX
-from millstream.shared.tooling.producers import request_bytes_max
+from millstream.shared.limits import RECORD_BYTES_DEFAULT, RECORD_BYTES_MAX
+from millstream.shared.tooling.producers import record_bytes_max
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.entries.containers import Headers, headers_bytes
@@ -26,7 +23,6 @@ from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.shipper.delivery.report import ShipReport
 
 _FOREVER = 2**53
-RECORD_BYTES_DEFAULT = 1024 * 1024
 _PENDING_BYTES_DEFAULT = 16 * 1024 * 1024
 _PENDING_PORTIONS_MAX = 4096
 _ENTRY_BYTES_MIN = 64
@@ -182,23 +178,10 @@ class EntrySender:
                 if self._dry_run:
                     return
                 raise
-            configs = dict(info.configs)
-            if _may_describe_configs(admin, topic):
-                with suppress(PermissionDeniedError):
-                    described = admin.describe_configs([topic])[topic]
-                    configs = {name: config.value for name, config in described.items()}
-        if "compact" in configs.get("cleanup.policy", ""):
+        if "compact" in info.configs.get("cleanup.policy", ""):
             raise UsageError(
                 f"{topic} is compacted, so it would keep only the last line of each file: choose "
                 "another --topic"
             )
         self.destination = f"{topic}/{info.topic_id.hex()}"
-        self.record_bytes_max = min(
-            int(configs.get("max.message.bytes", RECORD_BYTES_DEFAULT)),
-            request_bytes_max(self._producer),
-        )
-
-
-def _may_describe_configs(admin: Admin, topic: str) -> bool:
-    """Asking first keeps a client that may only write from leaving denials in the audit log."""
-    return "DESCRIBE_CONFIGS" in admin.describe_permissions(topics=[topic]).topics[topic]
+        self.record_bytes_max = record_bytes_max(self._producer, info.configs)

@@ -9,20 +9,21 @@ from operator import attrgetter
 from millstream import Producer
 from millstream.logging.line import Line
 from millstream.record.reserved_headers import SPLIT_HEADER
-from millstream.shared.tooling.producers import request_bytes_max, topic_configs
+from millstream.shared.tooling.producers import record_bytes_max, topic_configs
 from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.fields.split_lines import pieces_of, split_ids_in
-from millstream_server.shipper.delivery.sender import RECORD_BYTES_DEFAULT
 
 _METADATA_WAIT_MS = 1000
 
 
-def split_long_lines(topic: str, lines: list[Line], producer: Producer) -> list[list[Line]] | None:
-    """Return the records of each line, or None if no line is nearly too long."""
+def split_long_lines(
+    topic: str, lines: list[Line], producer: Producer, bytes_max: int
+) -> list[list[Line]] | None:
+    """Return the records of each line, or None if no line is nearly too long. The topic's
+    limit applies if it is below ``bytes_max``."""
     configs = topic_configs(producer, topic, _METADATA_WAIT_MS)
-    topic_bytes_max = int(configs.get("max.message.bytes", RECORD_BYTES_DEFAULT))
-    bytes_max = min(topic_bytes_max, request_bytes_max(producer))
+    bytes_max = min(bytes_max, record_bytes_max(producer, configs))
     if max(map(len, map(attrgetter("value"), lines))) <= bytes_max // 2:
         return None
     return [_records_of(line, bytes_max) for line in lines]

@@ -46,6 +46,13 @@ def topic_configs(producer: Producer, topic: str, timeout_ms: int) -> Mapping[st
     return producer._thread.run(look_up())
 
 
+def record_bytes_max(producer: Producer, configs: Mapping[str, str]) -> int:
+    """Return the size of the largest record for a topic with these settings of its own. The
+    producer must have the cluster's metadata."""
+    default = producer._dispatcher._client.cluster.default_max_message_bytes
+    return min(int(configs.get("max.message.bytes", default)), request_bytes_max(producer))
+
+
 def if_subject_exists(
     producer: Producer, subject: str, callback: Callable[[], object]
 ) -> Future[None]:

@@ -71,7 +71,7 @@ class Ship:
 
 @pytest.fixture(scope="module")
 def node():
-    with Cluster() as started:
+    with Cluster(message_max_bytes=2_000) as started:
         yield started.bootstrap_servers
 
 
@@ -114,6 +114,14 @@ def test_compressed_stdin_arrives_with_times_fields_and_joined_lines(ship, node)
     assert run.finish(gzip.compress(failure.encode())) == 0
     [hit] = search("logs", "level>=error service=shop host=web-1", bootstrap_servers=node)
     assert (hit.text, hit.timestamp_ms) == (failure, 1767596400250)
+
+
+def test_a_long_line_is_split_to_fit_the_limit_of_the_brokers(ship, node):
+    lines = ["first", "word " * 1_000 + "end", "last"]
+    run = ship("-t", "logs.long", address=node)
+    assert run.finish("\n".join(lines).encode()) == 0
+    hits = sorted(search("logs.long", "", bootstrap_servers=node), key=lambda hit: hit.offset)
+    assert (len(hits), b"".join(hit.value for hit in hits).decode()) == (5, "".join(lines))
 
 
 def test_a_journal_entry_keeps_its_service_host_and_time(ship, node):
