@@ -46,6 +46,22 @@ def url(node, run, tmp_path):
         run(node, "backup", "forget", url, "--yes")
 
 
+def test_an_erasure_fails_while_the_error_of_a_blocked_dead_letter_may_match(node, folder, run):
+    run(node, "topic", "create", "bills", "-p", "1")
+    run(node, "topic", "create", "bills.failed", "-p", "1", "-c", "max.message.bytes=10")
+    with Producer(client(node)) as producer:
+        producer.send("bills", b"customer 7")
+    with QueueConsumer("bills", group="payers", bootstrap_servers=node.bootstrap_servers) as queue:
+        (job,) = queue.receive(1, timeout=20)
+        job.reject("bounce from eve@example.com")
+    erase = "erase", "bills", '"eve@example.com"', *CONFIRMED
+    assert "not yet written some dead letters of" in run(node, *erase, fails=True)
+    run(node, "topic", "alter-config", "bills.failed", "--set", "max.message.bytes=10000")
+    wait_until(lambda: "not yet written" not in run(node, *erase, "--dry-run"))
+    assert "erased 1 record" in run(node, *erase)
+    assert files_with("eve@example.com", folder) == []
+
+
 def test_keys_and_dead_letters_are_previewed_and_erased(node, folder, run):
     run(node, "topic", "create", "orders", "-p", "1")
     with Producer(client(node)) as producer:

@@ -907,6 +907,7 @@ class QueuePartition(_message.Message):
     HAS_POSITION_FIELD_NUMBER: _builtins.int
     EXPIRED_AGE_MS_FIELD_NUMBER: _builtins.int
     LAST_DELAY_MS_FIELD_NUMBER: _builtins.int
+    PENDING_DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
@@ -943,6 +944,8 @@ class QueuePartition(_message.Message):
     """The delay of the record that is due last, from its append to its due time, in milliseconds. Unset: no record is known to be
     delayed, or the leader did not respond.
     """
+    pending_dead_letters: _builtins.int
+    """Number of failed records whose dead letters are not written yet."""
     def __init__(
         self,
         *,
@@ -963,10 +966,11 @@ class QueuePartition(_message.Message):
         has_position: _builtins.bool = ...,
         expired_age_ms: _builtins.int | None = ...,
         last_delay_ms: _builtins.int | None = ...,
+        pending_dead_letters: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_expired_age_ms", b"_expired_age_ms", "_last_delay_ms", b"_last_delay_ms", "_oldest_age_ms", b"_oldest_age_ms", "end_offset", b"end_offset", "expired_age_ms", b"expired_age_ms", "last_delay_ms", b"last_delay_ms", "oldest_age_ms", b"oldest_age_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_expired_age_ms", b"_expired_age_ms", "_last_delay_ms", b"_last_delay_ms", "_oldest_age_ms", b"_oldest_age_ms", "accepted", b"accepted", "dead_letters", b"dead_letters", "delayed", b"delayed", "depth", b"depth", "discarded", b"discarded", "end_offset", b"end_offset", "expired", b"expired", "expired_age_ms", b"expired_age_ms", "has_position", b"has_position", "in_progress", b"in_progress", "last_delay_ms", b"last_delay_ms", "next_offset", b"next_offset", "oldest_age_ms", b"oldest_age_ms", "partition", b"partition", "problem", b"problem", "start_offset", b"start_offset", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_expired_age_ms", b"_expired_age_ms", "_last_delay_ms", b"_last_delay_ms", "_oldest_age_ms", b"_oldest_age_ms", "accepted", b"accepted", "dead_letters", b"dead_letters", "delayed", b"delayed", "depth", b"depth", "discarded", b"discarded", "end_offset", b"end_offset", "expired", b"expired", "expired_age_ms", b"expired_age_ms", "has_position", b"has_position", "in_progress", b"in_progress", "last_delay_ms", b"last_delay_ms", "next_offset", b"next_offset", "oldest_age_ms", b"oldest_age_ms", "partition", b"partition", "pending_dead_letters", b"pending_dead_letters", "problem", b"problem", "start_offset", b"start_offset", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
     _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015

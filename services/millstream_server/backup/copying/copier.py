@@ -235,7 +235,7 @@ class _CopyAttempt:
         if self._previous is None:
             recopies = state.is_compacted
         else:
-            recopies = plan.needs_recopy(self._previous, state)
+            recopies = plan.needs_recopy(self._objects.folder, self._previous, state)
         if not recopies:
             try:
                 await update.fill(start_offset, is_compacted=state.is_compacted)

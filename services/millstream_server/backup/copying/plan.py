@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_metadata.clock.timeline import Timeline
+from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_server.archive.backup_objects.manifest import (
     BackupManifest,
     LogTrim,
@@ -24,6 +25,8 @@ from millstream_server.storage.model.erased_offsets import (
 
 _TRIMS_PER_RETENTION = 64
 _RECOPY_INTERVAL_MS_MIN = 24 * 60 * 60 * 1000
+# No erasure reaches the queues' state, in which release 0.7.0 stored the workers' errors.
+_QUEUE_STATE_RECOPY_INTERVAL_MS = 60 * 60 * 1000
 
 
 class BackupLimits(Struct, frozen=True):
@@ -88,14 +91,16 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
             and state.log_start_offset <= backup.log_start_offset
             and last_epoch in (None, backup.last_epoch)
             and not self.may_share_more(backup.archive_head)
-            and not self.needs_recopy(backup, state)
+            and not self.needs_recopy(folder, backup, state)
         )
 
     def may_share_more(self, shared_head: str) -> bool:
         """Return True if sharing is allowed, and the archive has changed since this head."""
         return self.may_share and self.archive is not None and self.archive.head != shared_head
 
-    def needs_recopy(self, backup: PartitionBackup, state: CapturedLogState) -> bool:
+    def needs_recopy(
+        self, folder: PartitionFolder, backup: PartitionBackup, state: CapturedLogState
+    ) -> bool:
         """Return True if the backup has too many records that compaction has removed from the log,
         or has kept some for too long."""
         if not state.is_compacted:  # An erasure would miss the records that only the backup has.
@@ -103,9 +108,10 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
         if backup.recopied_ms is None:
             return True
         excess_bytes = backup.live_bytes - state.size_bytes
-        is_old = self.now.age_ms(backup.recopied_ms) >= max(
-            self.retention_ms, _RECOPY_INTERVAL_MS_MIN
-        )
+        interval_ms = max(self.retention_ms, _RECOPY_INTERVAL_MS_MIN)
+        if folder.topic == SHARE_GROUPS_TOPIC:
+            interval_ms = _QUEUE_STATE_RECOPY_INTERVAL_MS
+        is_old = self.now.age_ms(backup.recopied_ms) >= interval_ms
         tolerated_bytes = 0 if is_old else max(state.size_bytes, self.limits.chunk_bytes)
         return excess_bytes > tolerated_bytes
 

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from millstream_metadata.image import FLUSH_FSYNC, PartitionState, TopicState
+from millstream_metadata.image import FLUSH_FSYNC, SHARE_GROUPS_TOPIC, PartitionState, TopicState
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_server.storage.model.config import BATCH_BYTES_MAX, FlushMode, LogConfig
 from millstream_server.storage.model.retention import excess_bytes_max
@@ -17,6 +17,8 @@ _SEGMENT_MS_MIN = 1000
 # A coordinator that takes over a shard reads its whole log, and the active segment is never
 # compacted.
 _SHARD_SEGMENT_BYTES = 512 * 1024
+# No erasure reaches the queues' state, in which release 0.7.0 stored the workers' errors.
+_QUEUE_STATE_LAG_MS = 10 * 60_000
 # Two such segments still fit above the reserve after a flood has been rejected.
 _DISK_PARTS = 80
 _LIMIT_PARTS = 10
@@ -41,9 +43,12 @@ def log_config(
         segment_bytes = min(segment_bytes, _SHARD_SEGMENT_BYTES)
     if retention_ms is not None:
         segment_ms = min(segment_ms, max(retention_ms, _SEGMENT_MS_MIN))
-    if settings.cleanup_compact and settings.compaction_lag_ms_max is not None:
+    lag_ms_max = settings.compaction_lag_ms_max
+    if topic.internal and topic.name == SHARE_GROUPS_TOPIC:
+        lag_ms_max = _QUEUE_STATE_LAG_MS
+    if settings.cleanup_compact and lag_ms_max is not None:
         # The active segment is never compacted (KIP-354).
-        segment_ms = min(segment_ms, settings.compaction_lag_ms_max)
+        segment_ms = min(segment_ms, lag_ms_max)
     local_retention_ms, local_retention_bytes = settings.local_retention_limits
     flush_ms = settings.flush_ms
     return replace(
@@ -65,7 +70,7 @@ def log_config(
         compacted=settings.cleanup_compact,
         dirty_ratio_min=settings.dirty_ratio_min,
         compaction_lag_ms=settings.compaction_lag_ms,
-        compaction_lag_ms_max=settings.compaction_lag_ms_max,
+        compaction_lag_ms_max=lag_ms_max,
         tombstone_retention_ms=settings.delete_retention_ms,
         producer_expiry_ms=_NEVER_MS if topic.internal else defaults.producer_expiry_ms,
     )

@@ -20,6 +20,7 @@ from millstream_server.erasure.broker.places import committed_point, unrecorded_
 from millstream_server.erasure.planning.dead_letters import (
     dead_letter_query,
     find_dead_letter_topics,
+    pending_dead_letter_places,
 )
 from millstream_server.erasure.planning.plans import (
     add_brokers,
@@ -144,6 +145,9 @@ class PlannedErasure:
         )
         self.summary.omitted_dead_letter_topics.extend(dead_letters.omitted)
         add_places(self.summary, [*skipped, *dead_letters.remaining_places()])
+        add_places(
+            self.summary, pending_dead_letter_places({each.name for each in targets}, queues)
+        )
         if access.enforced and not all(map(names_topic, entries)):
             self.summary.warnings.append(
                 "a pattern selects only the topics that you may both read and delete"

@@ -92,6 +92,19 @@ def find_dead_letter_topics(
     return DeadLetterTopics(sorted(names), sorted(omitted), listing.problems, others)
 
 
+def pending_dead_letter_places(selected: Set[str], listing: ListQueuesResponse) -> list[str]:
+    """Name the topics whose dead letters are not written yet. An erased job is not copied, but the
+    error of another job may have the text, and exists only in its coordinator's memory."""
+    partitions = (partition for queue in listing.queues for partition in queue.partitions)
+    pending = {partition.topic for partition in partitions if partition.pending_dead_letters}
+    return [
+        f"a queue has not yet written some dead letters of {as_code(topic)}, whose errors cannot "
+        "be scanned, and may have the text; erase again once they are written, and run "
+        "`millstream health` if they stay"
+        for topic in sorted(pending & selected)
+    ]
+
+
 def dead_letter_query(query: str, selected: Iterable[TargetTopic], others: Iterable[str]) -> str:
     """Return the query for a dead-letter topic, or an empty string if nothing there can match.
 

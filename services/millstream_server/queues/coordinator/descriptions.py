@@ -168,6 +168,7 @@ def _fill(
         described.delayed = state.delayed.count_not_due(now.continuous_ms)
         described.accepted = position.accepted
         described.dead_letters = position.dead_letters
+        described.pending_dead_letters = state.dead_count
         described.discarded = position.discarded
         described.expired = position.expired
         if position.expired:

@@ -128,13 +128,13 @@ class ShareGroup:
         self.backlogs = DeadLetterBacklogs(value.dead_letter_backlogs, partial(on_change, self))
         #: The partition count of each topic when the group subscribed to it, by topic id.
         self.topics = {topic.topic_id: topic.partition_count for topic in value.topics}
+        self._changed_partitions: dict[PartitionKey, None] = {}
         self.partitions = {
             key: SharePartition(kinds, now_ms, partial(self._partition_changed, key))
             for key, kinds in parts.items()
         }
         self.suspect_windows = SuspectWindows()
         self._changed_members: dict[str, None] = {}
-        self._changed_partitions: dict[PartitionKey, None] = {}
         # Changes that must be stored before all others.
         self._deletions: list[list[QueueRecord]] = []
         self._is_deleted = False

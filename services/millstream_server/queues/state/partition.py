@@ -99,6 +99,11 @@ class SharePartition:
         self._next_expiry_ms = now_ms
         self._dead = Slots(_stored_dead(stored.get(pb.QUEUE_RECORD_KIND_DEAD, {})))
         self.dead_count = sum(len(dead.counts) for dead in self._dead.items.values())
+        # Release 0.7.0 stored the workers' errors, which the next write replaces.
+        for slot, dead in self._dead.items.items():
+            if dead.error not in (LOCK_EXPIRED, ERROR_NOT_KEPT):
+                self._dead.touch(slot)
+                on_change()
         # The log start offset for which the delayed records were last checked.
         self._log_start_offset = 0
         # The changes that have not been taken, except the newest. Each ends in a consistent state.

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
+from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_server.archive.backup_objects.garbage import delete_all, find_garbage
 from millstream_server.archive.backup_objects.manifest import BackupChunk, BackupGap
 from millstream_server.archive.manifests.format import ArchivedSegment
@@ -151,6 +152,19 @@ async def test_backup_of_a_compacted_log_stays_bounded_and_finally_drops_old_val
     world.now_ms += 24 * 60 * 60 * 1000
     await world.copy()
     assert list(await world.restored()) == [99]
+
+
+@pytest.mark.parametrize(("topic", "kept"), [(SHARE_GROUPS_TOPIC, [1]), ("state", [0, 1])])
+async def test_old_values_of_the_queues_state_leave_after_an_hour(world, monkeypatch, topic, kept):
+    monkeypatch.setattr("tests.fakes.backed_up_log.FOLDER", replace(FOLDER, topic=topic))
+    world.log.is_compacted = True
+    for _ in range(2):
+        world.append(keys=[b"key"])
+    await world.copy()
+    compact(world.log, {1})
+    world.now_ms += 60 * 60 * 1000
+    await world.copy()
+    assert list(await world.restored()) == kept
 
 
 async def test_old_values_leave_the_backup_when_compaction_is_switched_off(world):

@@ -10,6 +10,7 @@ from millstream.v1 import queue_service_pb2 as pb
 from millstream_metadata.clock.timeline import TOLERANCE_MS, ClockJump, Timeline
 from millstream_metadata.image import SHARE_GROUPS_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.queue_record_pb2 import DeadRecordsValue
 from millstream_server.queues.state.partition import ERROR_NOT_KEPT, LOCK_EXPIRED
 from tests.fakes.queue_shard import GROUP, TOPIC, Queues, delivered, settle
 
@@ -270,6 +271,22 @@ async def test_a_workers_error_is_stored_only_in_the_dead_letter(queues, outcome
     await queues.acknowledge("a", outcome, [0], error="bounce from ann@example.com")
     assert queues.logs.dead_letters == [(0, 1, "bounce from ann@example.com")]
     assert b"ann@example.com" not in b"".join(queues.log.batches)
+
+
+async def test_an_error_that_the_last_release_stored_is_replaced(queues, monkeypatch):
+    await queues.configure("failed")
+    queues.logs.takes_dead_letters = False
+    queues.send(1)
+    await queues.receive("a")
+    stored = DeadRecordsValue(offsets=[0], delivery_counts=[1], error="bounce").SerializeToString()
+    with monkeypatch.context() as patch:
+        patch.setattr("millstream_server.queues.state.partition._dead_value", lambda _: stored)
+        await queues.acknowledge("a", "reject", [0], error="bounce")
+    await queues.fail_over()
+    await queues.pass_time(500)
+    assert list(queues.state().dead_records()) == [(0, 1, "bounce")]
+    await queues.fail_over()
+    assert list(queues.state().dead_records()) == [(0, 1, ERROR_NOT_KEPT)]
 
 
 async def test_a_dead_record_survives_a_failover_until_its_copy_is_written(queues):
