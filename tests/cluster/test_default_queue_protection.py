@@ -5,11 +5,13 @@ from datetime import timedelta
 
 import pytest
 
-from millstream import OffsetSpec, Producer, QueueConsumer
+from millstream import Consumer, OffsetSpec, Producer, QueueConsumer
 from millstream.testing import Cluster
+from millstream_protocol.v1.queue_record_pb2 import DeadRecordsValue
 from tests.cluster.queue_member import REJECT, RELEASE, QueueMember
 from tests.cluster.restored import command
 from tests.kafka.native import Native
+from tests.stored_text import files_with
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -49,8 +51,15 @@ def pass_eight_days(cluster, native):
 
 
 @pytest.fixture(scope="module")
-def cluster():
-    with Cluster(group_stuck_timeout_ms=5_000) as running:
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("node")
+
+
+@pytest.fixture(scope="module")
+def cluster(folder):
+    with Cluster(
+        folder=folder, group_stuck_timeout_ms=5_000, log_cleaner_backoff_ms=200
+    ) as running:
         yield running
 
 
@@ -79,6 +88,44 @@ def test_jobs_and_dead_letters_outlive_only_the_default_retention(cluster, nativ
     native.admin.delete_queue(deleted)
     wait_until(lambda: start_of(native, f"{kept}.failed") == 1)
     wait_until(lambda: (start_of(native, deleted), start_of(native, f"{deleted}.failed")) == (2, 1))
+
+
+def test_a_groups_dead_letters_outlive_only_the_default_retention(cluster, native):
+    new, existing, skipped = topics = [native.topic() for _ in range(3)]
+    native.admin.create_topics([f"{existing}.failed"])
+    for topic in topics:
+        send(native, topic, "bad", "1")
+    for topic in (new, existing):
+        with Consumer(topic, group_id=topic, bootstrap_servers=native.bootstrap) as consumer:
+            consumer.process(
+                lambda record: int(record.value) and consumer.stop(),
+                dead_letters=True,
+                max_attempts=1,
+            )
+    skip = "group", "skip", skipped, "-t", f"{skipped}:0", "-o", "0", "--if-committed", "none"
+    command(native.bootstrap, *skip, "--dead-letters", "--execute")
+    pass_eight_days(cluster, native)
+    wait_until(lambda: [start_of(native, topic) for topic in topics] == [2, 2, 2])
+    assert [start_of(native, f"{topic}.failed") for topic in topics] == [0, 0, 0]
+
+    chosen = {"retention.ms": str(WEEK_MS)}
+    [ended] = native.admin.preview_retention(f"{new}.failed", chosen).topics
+    native.admin.alter_configs({f"{new}.failed": chosen})
+    wait_until(lambda: start_of(native, f"{new}.failed") == ended.record_count == 1)
+
+
+def test_errors_that_the_last_release_stored_soon_leave_the_queues_state(
+    cluster, native, folder, monkeypatch
+):
+    stored = DeadRecordsValue(offsets=[0], delivery_counts=[1], error="bounce from ann")
+    encoder = "millstream_server.queues.state.partition._dead_value"
+    monkeypatch.setattr(encoder, lambda _: stored.SerializeToString())
+    with_waiting_job(native)
+    assert files_with(stored.error, folder)
+    wait_until(
+        lambda: cluster.advance(timedelta(minutes=5)) or not files_with(stored.error, folder),
+        pause_s=0.5,
+    )
 
 
 def test_a_job_and_a_retry_may_be_delayed_beyond_the_default_retention(native):

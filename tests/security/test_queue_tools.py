@@ -121,4 +121,8 @@ def test_a_groups_consumer_writes_dead_letters_with_its_own_permissions(secured)
         (end,) = admin.list_offsets(
             {TopicPartition("orders.failed", 0): OffsetSpec.latest()}
         ).values()
+        admin.alter_configs({"orders.failed": {"dead.letter.sources": None}})
     assert end.offset == 1
+    with Producer(**client_of(secured, secured.admin_token)) as producer:
+        producer.send_many("orders", ["bad", "1"], partition=0)
+    process_as("may-not-declare", ("WRITE", "topic:orders.failed"))

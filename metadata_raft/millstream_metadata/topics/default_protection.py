@@ -4,18 +4,24 @@ A queue's coordinator *registers* the queue with each topic in which it has jobs
 The registration is an internal entry of the topic's settings, so every replica knows that it has to
 wait for the queue. It needs no more than a reader's permissions, and therefore yields to every
 limit that an operator has chosen.
+
+No coordinator tracks the dead letters of consumer groups. A topic that declares their sources is
+protected as if by a queue that never finishes a record.
 """
 
 import json
 from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 
+from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
 from millstream_metadata.topics.stored_configs import IS_RETENTION_CHOSEN, REGISTERED_QUEUES
 
 #: The value of retention.ms that neither a topic nor the brokers have set.
 DEFAULT_RETENTION_MS = 7 * 86_400_000
 #: A broker whose disk is this full applies the default retention regardless of any queue.
 FULL_DISK_SHARE = 0.9
+#: Stands for consumer groups among the queues of a dead-letter topic. No queue has an empty id.
+CONSUMER_GROUPS = ""
 # The ids of a topic must fit into one entry of the metadata log.
 _QUEUES_MAX = 256
 
@@ -49,8 +55,11 @@ def is_retention_chosen(stored: Mapping[str, str], defaults: Mapping[str, str]) 
 
 
 def queues_before_default(stored: Mapping[str, str], defaults: Mapping[str, str]) -> frozenset[str]:
-    """Return the registered queues, unless the retention time was chosen."""
-    return frozenset() if is_retention_chosen(stored, defaults) else registered_queues(stored)
+    """Return the queues that hold back the retention time, unless that was chosen."""
+    if is_retention_chosen(stored, defaults):
+        return frozenset()
+    queues = registered_queues(stored)
+    return queues | {CONSUMER_GROUPS} if stored.get(DEAD_LETTER_SOURCES_KEY.name) else queues
 
 
 def chosen_defaults(applied_ms: int | None, chosen_ms: Collection[int]) -> dict[str, str]:

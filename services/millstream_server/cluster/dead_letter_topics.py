@@ -61,12 +61,12 @@ def missing_dead_letter_topic(image: Image, group_id: str, source: str) -> Servi
     )
 
 
-def settings_for_erasure(image: Image, source: str, name: str) -> dict[str, str]:
-    """Return the settings that ``name`` lacks for an erasure from ``source`` to find a group's dead
-    letters in it."""
+def missing_declaration(image: Image, source: str, name: str, *, may_alter: bool) -> dict[str, str]:
+    """Return the setting that ``name`` lacks to take a group's dead letters of ``source``. An
+    erasure also knows the default name, so a caller that may not alter that topic needs none."""
     topic = image.topic(name)
     sources = [] if topic is None else declared_sources(topic.configs)
-    if name == default_dead_letter_topic(source) or source in sources:
+    if source in sources or (name == default_dead_letter_topic(source) and not may_alter):
         return {}
     return {DEAD_LETTER_SOURCES: ",".join([*sources, source])}
 

@@ -1,7 +1,8 @@
 """Prepares the topic to which a consumer group copies its failed records.
 
-An erasure must find that topic. No coordinator knows it, as it does for a queue, so the topic
-either has the default name, or names its sources in a setting.
+An erasure must find that topic, and the default retention must spare it. No coordinator knows it,
+as it does for a queue, so the topic names its sources in a setting. An erasure also knows the
+default name, so an existing topic with that name is usable by a writer that may not change it.
 """
 
 from contextlib import suppress
@@ -24,6 +25,7 @@ from millstream.record.dead_letters import (
 )
 from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream.v1 import metadata_service_pb2 as pb
+from millstream.v1 import security_service_pb2 as security_pb
 
 _WEEK_MS = 7 * 86_400_000
 _NO_LIMIT = -1
@@ -49,8 +51,10 @@ async def prepare_dead_letter_topic(call: Call, source: TopicInfo, name: str) ->
                 f"{name} cannot be a dead-letter topic, because compaction would delete dead "
                 "letters that share a key: set its cleanup.policy to delete, or choose another one"
             )
-        if not is_prepared(topic, source.name):
-            sources = ",".join([*declared_sources(topic.configs), source.name])
+        declared = declared_sources(topic.configs)
+        is_required = not _is_found(name, declared, source.name)
+        if is_required or (source.name not in declared and await _may_alter(call, name)):
+            sources = ",".join([*declared, source.name])
             await write(methods.ALTER_CONFIGS, partial(_declaration, name, sources))
     except (PermissionDeniedError, InvalidConfigError) as error:
         error.add_note(_advice(source.name, name))
@@ -72,6 +76,13 @@ async def _describe(call: Call, name: str) -> TopicInfo:
     return topic_from_proto((await call(methods.DESCRIBE_TOPICS, request)).topics[0])
 
 
+async def _may_alter(call: Call, name: str) -> bool:
+    """Asking first keeps a client that may only write from leaving denials in the audit log."""
+    request = security_pb.DescribePermissionsRequest(topics=[name])
+    (permitted,) = (await call(methods.DESCRIBE_PERMISSIONS, request)).topics
+    return security_pb.ACL_OPERATION_ALTER_CONFIGS in permitted.operations
+
+
 def _declaration(name: str, sources: str, request_id: pb.RequestId) -> pb.AlterConfigsRequest:
     return pb.AlterConfigsRequest(
         request_id=request_id, topic=name, set={DEAD_LETTER_SOURCES: sources}
@@ -84,14 +95,13 @@ def _creation(source: TopicInfo, name: str, request_id: pb.RequestId) -> pb.Crea
         "cleanup.policy": "delete",
         "max.message.bytes": str(RECORD_BYTES_MAX),
         "retention.bytes": str(_NO_LIMIT),
+        DEAD_LETTER_SOURCES: source.name,
     }
     age_ms = source.configs.get("retention.ms")
     if "delete" not in source.configs.get("cleanup.policy", "delete") or age_ms == str(_NO_LIMIT):
         configs["retention.ms"] = str(_NO_LIMIT)
     elif age_ms is not None:
         configs["retention.ms"] = str(max(int(age_ms), _WEEK_MS))
-    if not _is_found(name, [], source.name):
-        configs[DEAD_LETTER_SOURCES] = source.name
     return pb.CreateTopicRequest(
         request_id=request_id,
         name=name,

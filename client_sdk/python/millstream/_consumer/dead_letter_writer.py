@@ -23,6 +23,8 @@ class DeadLetterWriter:
         self._client = client
         self._open_channel = open_channel
         self._preparing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        # The pairs of a source and its dead-letter topic that were prepared at least once.
+        self._prepared: set[tuple[str, str]] = set()
         self._starting = asyncio.Lock()
         self._producer: AsyncProducer | None = None
 
@@ -31,8 +33,10 @@ class DeadLetterWriter:
         client = self._client
         async with self._preparing[name]:
             known = client.use_topic(name)
-            if known is None or not is_prepared(known, source):
+            is_new = (source, name) not in self._prepared
+            if is_new or known is None or not is_prepared(known, source):
                 await prepare_dead_letter_topic(client.call, await client.topic(source), name)
+                self._prepared.add((source, name))
 
     async def write(self, letter: DeadLetter) -> None:
         """Return once all in-sync replicas have the dead letter."""

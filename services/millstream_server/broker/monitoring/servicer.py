@@ -16,6 +16,7 @@ from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.image import Image, NodeState, TopicState
 from millstream_metadata.metadata_version import KEY_HASH_VERSION
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.default_protection import CONSUMER_GROUPS
 from millstream_metadata.topics.queue_retention import QUEUES, group_ids
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
@@ -304,7 +305,8 @@ class MonitoringServicer:
         }
 
         def may_name(group_id: str, topic: str) -> bool:
-            return access.permits(GROUP, group_id) and access.permits(TOPIC, topic)
+            may_name_group = group_id == CONSUMER_GROUPS or access.permits(GROUP, group_id)
+            return may_name_group and access.permits(TOPIC, topic)
 
         letters = list(dead_letter_health.exposed_backlogs(image, listing, defaults, reports.usage))
         aging = await self._ask_for_expired(image, dead_letter_health.aging_limits(letters))

@@ -7,6 +7,7 @@ between can therefore leave copies of records that were not skipped, but cannot 
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
+from millstream.record.dead_letters import DEAD_LETTER_SOURCES
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1.metadata_service_pb2 import AlterConfigsRequest
@@ -17,7 +18,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_letter_topics import (
     check_dead_letter_topic,
     creation_of,
-    settings_for_erasure,
+    missing_declaration,
 )
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.groups.partition_client import PartitionClient, ReadRecords
@@ -162,8 +163,8 @@ class RecordSkips:
         if self._plane.image.topic(name) is None:
             if not permits(TOPIC, name, Operation.CREATE):
                 problems.append(f"the topic {name} does not exist, and you may not create it")
-        elif settings_for_erasure(self._plane.image, request.topic, name) and not permits(
-            TOPIC, name, Operation.ALTER_CONFIGS
+        elif not permits(TOPIC, name, Operation.ALTER_CONFIGS) and missing_declaration(
+            self._plane.image, request.topic, name, may_alter=False
         ):
             problems.append(
                 f"{name} must name {request.topic} in dead.letter.sources, so that an erasure "
@@ -179,15 +180,18 @@ class RecordSkips:
         if self._plane.image.topic(name) is None:
             await caller.access.check(topics([name], Operation.CREATE))
             creation = creation_of(name, request.group_id, [source], self._topic_defaults())
-            creation.configs.update(settings_for_erasure(self._plane.image, source.name, name))
+            creation.configs[DEAD_LETTER_SOURCES] = source.name
             if await create_unless_exists(self._plane, creation, caller):
                 caller.add_to_audit({"created_topics": listed([name])})
                 return
-        if not settings_for_erasure(self._plane.image, source.name, name):
+        may_alter = caller.access.permits(TOPIC, name, Operation.ALTER_CONFIGS)
+        if not missing_declaration(self._plane.image, source.name, name, may_alter=may_alter):
             return
         # An outdated image could lack the sources that others have just added.
         await self._images.confirm()
-        if missing := settings_for_erasure(self._plane.image, source.name, name):
+        if missing := missing_declaration(
+            self._plane.image, source.name, name, may_alter=may_alter
+        ):
             await caller.access.check(topics([name], Operation.ALTER_CONFIGS))
             write = ExecuteRequest(alter_configs=AlterConfigsRequest(topic=name, set=missing))
             await self._plane.execute(write, caller=caller)

@@ -172,3 +172,15 @@ def test_old_dead_letters_on_a_filling_disk_are_named(free_bytes, waiting, old_c
     )
     found = dead_letter_findings(backlogs, [aging], lambda _group, _topic: True)
     assert ["`senders` on `failed` has 1 waiting" in one.text for one in found] == [True] * is_named
+
+
+@pytest.mark.parametrize(("chosen", "count"), [({}, 1), ({"retention.ms": "1000"}, 0)])
+def test_old_dead_letters_of_groups_on_a_filling_disk_are_named(chosen, count):
+    metadata = FakeMetadata()
+    metadata.create_topic("failed", [2], {"dead.letter.sources": "orders"} | chosen)
+    disk = GetBrokerUsageResponse(usage={"disk_total_bytes": 100, "disk_free_bytes": 25})
+    backlogs = list(exposed_backlogs(metadata.image, pb.ListQueuesResponse(), {}, {2: disk}))
+    old = {"topic_id": metadata.image.topic("failed").topic_id, "record_count": 1}
+    aging = GetExpiredRecordsResponse(partitions=[old])
+    found = dead_letter_findings(backlogs, [aging], lambda _group, _topic: True)
+    assert ["`failed` has old dead letters of" in one.text for one in found] == [True] * count
