@@ -28,4 +28,4 @@ def test_a_restored_cluster_has_the_policies_their_keys_and_the_gaps(backups, ki
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
             wait_until_restored(admin)
         stored = {"policy_replacement": replacement, "policies_read_schemas": True}
-        check_policies(cluster.bootstrap_servers, stored)
+        check_policies(cluster.bootstrap_servers, stored | {"has_exact_case": True})

@@ -63,7 +63,10 @@ def unpack(name: str, folder: Path) -> None:
 
 def stored_by(name: str) -> Stored:
     """Return the contents that must be readable from the release's data folder."""
-    return json.loads(gzip.decompress((RELEASED / name / "stored.json.gz").read_bytes()))
+    stored = json.loads(gzip.decompress((RELEASED / name / "stored.json.gz").read_bytes()))
+    if name in ("3548386", "b1b6611"):  # They have metadata version 18, but predate this flag.
+        stored["has_exact_case"] = True
+    return stored
 
 
 def until_compacted(logs: Path) -> None:
@@ -137,6 +140,7 @@ def keep(name: str, working: Path, provider: ScriptedProvider) -> None:
         store_dashboards(node.address, stored)
         store_revisions(node.address, stored)
         stored["remembers_retention"] = True
+        stored["has_exact_case"] = True
         stored["stores_spans_by_default"] = True
         until_compacted(working / "data" / "log")
         store_queue(node.address)

@@ -1,5 +1,7 @@
 """Stores a dashboard with every kind of panel, and reads it back."""
 
+from dataclasses import replace
+
 from millstream import Admin, Dashboard, DashboardPanel
 
 _DASHBOARD = Dashboard(
@@ -24,8 +26,9 @@ def store_dashboards(address, stored):
         stored["dashboards"] = {"updated_ms": admin.describe_dashboard(_DASHBOARD.name).updated_ms}
 
 
-def check_dashboards(address, stored):
+def check_dashboards(address, stored, *, has_exact_case):
     with Admin(bootstrap_servers=address) as admin:
         dashboard = admin.describe_dashboard(_DASHBOARD.name)
-    assert dashboard == _DASHBOARD
+    prefix = "" if has_exact_case else "case=<any> "
+    assert dashboard == replace(_DASHBOARD, filter=prefix + _DASHBOARD.filter)
     assert dashboard.updated_ms == stored["updated_ms"]

@@ -1,5 +1,7 @@
 """Stores policies, a former definition, and plain and sealed batches with gaps."""
 
+from dataclasses import replace
+
 import grpc
 
 from millstream import Admin, NewTopic, Policy, Producer
@@ -19,6 +21,8 @@ _POLICIES = [
         "users", "policed.*", mask="email", mask_fields="pin", mask_regexes=r"id-\d+", hash=True
     ),
 ]
+#: Metadata version 18 rewrites their conditions, so that they still ignore letter case.
+REWRITTEN_POLICIES = ("chatty", "0.6-drop", "0.6-sample")
 _SECRET = "ann@example.com"
 # The sample removes the lines of this request.
 _CHATTER = [b"service=cart request_id=r1"] * 3
@@ -61,6 +65,11 @@ def check_policies(address, snapshot):
     replacement, unconfirmed = snapshot["policy_replacement"], _unconfirmed_in(snapshot)
     schema_id = snapshot.get("unconfirmed_schema_id")
     policies = [*UNCONFIRMED_POLICIES, *_POLICIES] if schema_id else _POLICIES
+    if not snapshot.get("has_exact_case"):
+        policies = [
+            replace(one, where=f"case=<any> {one.where}") if one.name in REWRITTEN_POLICIES else one
+            for one in policies
+        ]
     stored = {"kept": b"kept", _SECRET: replacement.encode()}
     sent = [line for lines in _BATCHES for line in lines]
     kept = {(0, offset): stored[line] for offset, line in enumerate(sent) if line in stored}

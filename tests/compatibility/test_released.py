@@ -172,14 +172,15 @@ def check_folder(
             assert admin.describe_configs(["plain"])["plain"]["retention.ms"].value == "-1"
         assert voters == {1: node.address}
         check_spans(node.address, is_upgraded="stores_spans_by_default" not in stored)
+        has_exact_case = "has_exact_case" in stored
         if revisions := stored.get("revisions"):
-            check_revisions(node.address, revisions)
+            check_revisions(node.address, revisions, has_exact_case=has_exact_case)
         if security := stored.get("security"):
             check_security(node.address, security)
         if alerts := stored.get("alerts"):
             check_alerts(node.address, alerts)
         if dashboards := stored.get("dashboards"):
-            check_dashboards(node.address, dashboards)
+            check_dashboards(node.address, dashboards, has_exact_case=has_exact_case)
         if stored.get("has_parsers"):
             check_parsers(node.address)
         if stored.get("policy_replacement"):
