@@ -29,6 +29,8 @@ OLDEST_VERSION = 17
 KEY_HASH_VERSION = 18
 #: The version from which the image stores the sources that have adopted a grant.
 GRANT_SOURCES_VERSION = 18
+#: The version from which every leader knows all names of a field in a schema (release 0.8.0).
+RENAMED_FIELDS_VERSION = 18
 #: The version from which every leader can apply a mask to a compacted topic (release 0.8.0).
 COMPACTED_MASKS_VERSION = 18
 #: The version from which the cluster can forget a deleted backup (release 0.8.0).

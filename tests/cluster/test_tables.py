@@ -579,5 +579,7 @@ def test_the_subject_and_not_the_ids_orders_the_versions_of_a_schema(client):
         producer.send("dues", prefix(920) + b"\x28", partition=0).result()
     with Consumer(auto_offset_reset="earliest", **client) as consumer:
         consumer.assign([TopicPartition("dues", 0)])
-        batch = consumer.consume_arrow(WAIT_S, decode=True)
-    assert batch["total"].to_pylist() == [10, 20]
+        rows = []
+        while len(rows) < 2:
+            rows += consumer.consume_arrow(WAIT_S, decode=True).to_pylist()
+    assert (rows[1]["total"], "amount" in rows[1]) == (20, False)

@@ -1,6 +1,7 @@
 """Typed topics in every client, against a real registry."""
 
 import asyncio
+import csv
 import json
 import subprocess
 import sys
@@ -15,7 +16,6 @@ from itertools import chain, count, islice
 from types import SimpleNamespace
 from typing import Annotated
 
-import grpc
 import pytest
 from confluent_kafka.schema_registry import (
     Schema,
@@ -55,9 +55,6 @@ from millstream.compat import confluent
 from millstream.record.schema_ids import VALUE_SCHEMA_HEADER, prefix
 from millstream.testing import Cluster
 from millstream.v1 import queue_service_pb2 as queue_pb
-from millstream.v1.erasure_service_pb2 import EraseRequest, PlanErasureRequest
-from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
-from millstream_server.alerts.serving import servicer as alert_servicer
 from tests.cluster import loki_queries
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.erasing import command_runner
@@ -65,7 +62,7 @@ from tests.cluster.manual import ROOT
 from tests.cluster.restored import committed_values
 from tests.fakes.schema_sources import field, record
 from tests.fakes.typed_values import Order
-from tests.waiting import LIMIT_S, wait_until
+from tests.waiting import wait_until
 
 ORDERS = [Order(number) for number in range(4)]
 WAIT_S = 60
@@ -699,49 +696,6 @@ def test_a_type_checker_knows_the_class_of_a_value(tmp_path):
     assert checked.returncode == 0, checked.stdout
 
 
-def test_a_renamed_field_warns_in_searches_and_rules_and_stops_an_erasure(
-    cluster, registry, producer, capsys, monkeypatch
-):
-    monkeypatch.setattr(alert_servicer, "_FIELD_CHECK_S", LIMIT_S)
-    run = partial(command_runner(capsys), cluster)
-    for name, aliases in ("mail", []), ("email", ["mail"]):
-        schema = json.dumps(record("User", field(name, "string", aliases=aliases)))
-        context = SerializationContext("users", MessageField.VALUE)
-        producer.send("users", AvroSerializer(registry, schema)({name: "ann"}, context)).result()
-        if not aliases:
-            assert "schema" not in run(
-                "alert", "create", "old", "users", "mail=ann", "--above", "5"
-            )
-    status = partial(run, "alert", "describe", "old")
-    wait_until(lambda: "(mail=ann OR email=ann)" in status(), "a rule's warning", pause_s=0.2)
-    covering = "(email=ann OR mail=ann)"
-    assert covering in run("search", "users", "email=ann", "--count")
-    assert "Name `email` and `mail`" in run("search", "users", "--count-by", "email")
-    assert covering in run("alert", "create", "anns", "users", "email=ann", "--above", "5")
-    assert covering in run("alert", "test", "anns")
-    assert covering in run(
-        "policy", "create", "anns", "users", "--where", "email=ann", "--drop", "--dry-run"
-    )
-
-    planned = run("erase", "users", "email=ann", "--dry-run")
-    assert "(email=VALUE OR mail=VALUE)" in planned
-    assert "the erasure would be rejected" in planned
-    for query in "email=ann", "email=nobody":
-        assert "nothing was erased, because" in run("erase", "users", query, "--yes", fails=True)
-    with grpc.insecure_channel(cluster.bootstrap_servers) as channel:
-        stub = ErasureServiceStub(channel)
-        *_, last = stub.PlanErasure(PlanErasureRequest(topics=["users"], query="email=ann"))
-        with pytest.raises(grpc.RpcError, match="does not cover all schema versions"):
-            stub.Erase(EraseRequest(plan_id=last.plan.plan_id, topics=["users"]))
-    planned = run("erase", "users", covering, "--dry-run")
-    assert "would erase 2 records" in planned
-    assert "schema versions" not in planned
-    assert "1 matching record" in run(
-        "erase", "users", "mail=ann", "--yes", "--ignore-schema-versions"
-    )
-    assert "1 matching record" in run("erase", "users", covering, "--yes")
-
-
 def send_user(registry, producer, topic, name, strategy=None, part=MessageField.VALUE):
     """Send a record whose field is ``mail``, or ``email`` with that alias."""
     aliases = ["mail"] * (name == "email")
@@ -755,10 +709,9 @@ def send_user(registry, producer, topic, name, strategy=None, part=MessageField.
 
 
 @pytest.mark.parametrize("topic", ["by_record", "deleted"])
-def test_every_entrance_warns_of_a_version_that_no_subject_of_the_topic_lists(
-    cluster, registry, producer, capsys, monkeypatch, topic
+def test_every_entrance_finds_a_field_under_its_former_name(
+    cluster, registry, producer, capsys, topic
 ):
-    monkeypatch.setattr(alert_servicer, "_FIELD_CHECK_S", LIMIT_S)
     run = partial(command_runner(capsys), cluster)
     for name in "mail", "email":
         strategy = record_subject_name_strategy if topic == "by_record" else None
@@ -769,48 +722,44 @@ def test_every_entrance_warns_of_a_version_that_no_subject_of_the_topic_lists(
 
     def logql(query):
         query = query.replace("LINES", f'{{topic="{topic}"}} | json')
-        reply = loki_queries.get(cluster.bootstrap_servers, "query_range", query=query)
-        return " ".join(reply.json.get("warnings", ()))
+        return loki_queries.get(cluster.bootstrap_servers, "query", query=query).json["data"]
 
-    outputs = {
-        "search": run("search", topic, "email=ann"),
-        "statistics": run("search", topic, "--stats", "distinct(email)"),
-        "export": run("search", topic, "--format", "csv", "--fields", "email"),
-        "fields": run("fields", topic, "--field", "email"),
-        "patterns": run("patterns", topic, "email=ann"),
-        "sql": run("sql", "select count(email) from logs", "--topics", topic),
-        "new rule": run("alert", "create", topic, topic, "email=ann", "--above", "5"),
-        "rule test": run("alert", "test", topic),
-        "erasure": run("erase", topic, "email=ann", "--dry-run"),
-        "log query": logql('LINES | email="ann"'),
-        "metric query": logql("sum by (email) (count_over_time(LINES [1h]))"),
-    }
-    cause = f"versions of `{topic}` have the field `email` under the name `mail`"
-    assert [name for name, text in outputs.items() if cause not in text] == []
-    wait_until(lambda: cause in run("alert", "describe", topic), "a rule's warning", pause_s=0.2)
-    assert "nothing was erased, because" in run("erase", topic, "email=ann", "--yes", fails=True)
-    assert logql('LINES | email="ann" or mail="ann"') == ""
-    assert "2 matching records" in run("erase", topic, "email=ann OR mail=ann", "--yes")
+    for name in "mail", "email":
+        assert run("search", topic, f"{name}=ann", "--count").split() == ["2"]
+        exported = run("search", topic, "--format", "csv", "--fields", name)
+        assert [row[name] for row in csv.DictReader(exported.splitlines())] == ["ann", "ann"]
+        listed = json.loads(run("fields", topic, "--field", name))
+        assert [each["count"] for each in listed["values"]] == [2]
+        counted = run("sql", f"select count({name}) as n from logs", "--topics", topic)
+        assert json.loads(counted.splitlines()[0]) == {"n": 2}
+        [series] = logql(f"sum by ({name}) (count_over_time(LINES [1h]))")["result"]
+        assert (series["metric"], series["value"][1]) == ({name: "ann"}, "2")
+        [series] = logql(f'sum(count_over_time(LINES | {name}="ann" [1h]))')["result"]
+        assert series["value"][1] == "2"
+    assert "2 matching records" in run("erase", topic, "email=ann", "--yes")
 
 
-def test_a_renamed_field_of_a_key_warns_under_the_topic_record_name_strategy(
+def test_a_field_of_a_key_keeps_its_former_name_under_the_topic_record_name_strategy(
     cluster, registry, producer, capsys
 ):
     strategy = topic_record_subject_name_strategy
     for name in "mail", "email":
         send_user(registry, producer, "keyed", name, strategy, MessageField.KEY)
-    found = command_runner(capsys)(cluster, "search", "keyed", "@key.email=ann")
-    assert "(@key.email=ann OR @key.mail=ann)" in found
+    found = command_runner(capsys)(cluster, "search", "keyed", "@key.email=ann", "--count")
+    assert found.split() == ["2"]
 
 
-@pytest.mark.parametrize("strategy", [None, record_subject_name_strategy])
-def test_a_search_that_follows_warns_of_a_version_that_is_registered_later(
-    client, registry, producer, strategy
+def test_a_live_search_and_a_new_drop_follow_a_rename_that_is_registered_later(
+    cluster, client, registry, producer, capsys
 ):
-    topic = f"followed{next(_numbers)}"
-    send_user(registry, producer, topic, "mail", strategy)
-    with search(topic, "mail=ann", follow=True, **client) as found:
-        reports = (page.progress for page in found.pages() if page.progress.following)
-        assert next(reports).warnings == ()
-        send_user(registry, producer, topic, "email", strategy)
-        assert any("(mail=ann OR email=ann)" in str(each.warnings) for each in islice(reports, 6))
+    run = partial(command_runner(capsys), cluster)
+    send_user(registry, producer, "followed", "mail")
+    with search("followed", "mail=ann", follow=True, **client) as found:
+        hits = iter(found)
+        assert next(hits).offset == 0
+        send_user(registry, producer, "followed", "email")
+        assert next(hits).offset == 1
+    run("policy", "create", "anns", "followed", "--where", "mail=ann", "--drop", "--yes")
+    send_user(registry, producer, "followed", "email")
+    assert "2" in run("search", "followed", "--count").split()
+    run("policy", "delete", "anns", "--yes")

@@ -82,8 +82,9 @@ class Events:
     def __init__(self) -> None:
         self.registry = SchemaRegistry()
 
-    def add(self, kind: str, schema: Any, schema_id: int = 0) -> Writer:
-        """Register a schema, which is a JSON value, or for Protobuf a text."""
+    def add(self, kind: str, schema: Any, schema_id: int = 0, *, subject: str = "") -> Writer:
+        """Register a schema, which is a JSON value, or for Protobuf a text. It becomes the next
+        version of the ``subject``."""
         schema_type = pb.SchemaType.Value(f"SCHEMA_TYPE_{kind}")
         parsed = _parsed(schema_type, schema if kind == "PROTOBUF" else json.dumps(schema))
         content = SchemaContent(
@@ -97,8 +98,15 @@ class Events:
             normalized_digest=digest,
             type=schema_type,
             content=compressed(content),
+            first_subject=subject,
         )
         change = ChangeSchemas(revision=self.registry.revision + 1, schemas=[added])
+        if subject:
+            earlier = self.registry.subjects.get(subject)
+            versions = change.subjects.add(
+                name=subject, versions=earlier and earlier.versions
+            ).versions
+            versions.add(version=len(versions) + 1, id=added.id)
         self.registry = self.registry.changed(change)
         source = SchemaSource(parsed.text, (), parsed.descriptor)
         return Writer(added, encoder_for(added.id, kind, source))

@@ -16,7 +16,7 @@ async def responses_of(search, now_ms=lambda: 0, **options):
 
 
 async def listing(log, query="", **options):
-    async def search(request, caller, aggregation, fields):
+    async def search(request, caller, aggregation):
         yield await log.search(
             aggregation=aggregation, **{field.name: value for field, value in request.ListFields()}
         )

@@ -3,8 +3,6 @@
 import json
 from types import SimpleNamespace
 
-from msgspec import msgpack
-
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_metadata.schemas import SchemaRegistry
@@ -17,8 +15,6 @@ from millstream_server.search.gather.request import starting_position
 from millstream_server.search.gather.search import Search
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
-from millstream_server.search.schema_versions.advice import FieldUses
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import (
     catalog_with,
@@ -32,10 +28,6 @@ def _record(offset, line):
     time_ms, value = line if isinstance(line, tuple) else (NOW_MS + offset, line)
     text = value if isinstance(value, str) else json.dumps(value)
     return offset, time_ms, None, text.encode(), []
-
-
-async def no_field_changes(task):
-    return pb.ScanResult(field_changes=msgpack.encode([]))
 
 
 class MemoryCluster:
@@ -77,7 +69,6 @@ class MemoryCluster:
             memory_bytes=self.memory_bytes,
             log_topics=LogTopics(),
             routing=SimpleNamespace(image=image),
-            versions=SchemaVersionChecks(no_field_changes),
         )
         memory = MergeMemory(self.memory_bytes)
         search = Search(
@@ -88,7 +79,6 @@ class MemoryCluster:
             None,
             position,
             [],
-            FieldUses(""),
             aggregation,
             logql=logql,
         )

@@ -13,6 +13,7 @@ from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.worker.run import run_job
 from millstream_server.search.scan.batches.source import BatchSource
+from millstream_server.search.scan.resolved_fields import resolving
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.sealed.scanner import SealedScanner
 from millstream_server.storage.sealed.cached import (
@@ -45,7 +46,8 @@ class UnsealedLog(MemoryCluster):
             if (header := parse_header(batch)).next_offset > request.start_offset
             and header.base_offset < request.end_offset
         ]
-        source = BatchSource(framed(*covering), aborted=self.aborted, schemas=self.events.schemas())
+        schemas = resolving(self.events.schemas(), request)
+        source = BatchSource(framed(*covering), aborted=self.aborted, schemas=schemas)
         return scan(source, request, self.is_late)
 
 

@@ -22,7 +22,6 @@ from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from millstream_server.search.service import Searches
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import StandingQuery
@@ -164,7 +163,6 @@ class StandingCluster:
             memory_bytes=1 << 24,
             failover_ms=1,
             forward_timeout_ms=1000,
-            versions=SchemaVersionChecks(None),
         )
         self.queries = StandingQueries(self.context)
 

@@ -110,6 +110,7 @@ def rule_of(record: PolicyRecord) -> PolicyRule:
         policy.mask.pass_binary,
         record.uses_own_values,
         record.reads_schemas,
+        record.follows_renames,
     )
 
 

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from millstream.shared.wording import counted
 from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import RENAMED_FIELDS_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.policies.topics import removes_lines
@@ -43,10 +44,26 @@ def edited_record(old: PolicyRecord, policy: Policy) -> PolicyRecord:
     """Return the record that replaces a stored one without a confirmation. It keeps the flags while
     the condition and the kind of action are the same."""
     record = new_record(policy, old.hash_key)
-    if old.policy.where == policy.where and removes_lines(old.policy) == removes_lines(policy):
+    if _keeps_condition(old.policy, policy):
         record.uses_own_values = old.uses_own_values
         record.reads_schemas = old.reads_schemas
     return record
+
+
+def follows_renames(policy: Policy, replaced: PolicyRecord | None, image: Image) -> bool:
+    """Return the flag for a definition that is being stored. ``replaced`` is None if it is new or
+    confirmed. An edit that keeps the condition must not make a drop remove more."""
+    if not removes_lines(policy) or image.metadata_version < RENAMED_FIELDS_VERSION:
+        return False
+    return (
+        replaced is None
+        or replaced.follows_renames
+        or not _keeps_condition(replaced.policy, policy)
+    )
+
+
+def _keeps_condition(old: Policy, new: Policy) -> bool:
+    return old.where == new.where and removes_lines(old) == removes_lines(new)
 
 
 def unconfirmed_risks(record: PolicyRecord, image: Image) -> Iterator[str]:

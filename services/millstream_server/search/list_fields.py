@@ -43,7 +43,7 @@ async def list_fields(
         due_ms = now_ms()
         for with_prefixes in (False, True):
             totals = FieldTotals(request, with_prefixes=with_prefixes)
-            async with aclosing(searches.run(search, caller, totals, request.fields)) as responses:
+            async with aclosing(searches.run(search, caller, totals)) as responses:
                 async for response in responses:
                     if totals.needs_prefixes:
                         break

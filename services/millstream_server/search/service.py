@@ -9,7 +9,6 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.topic_scope import Scope
-from millstream_server.logs.derived_fields.fields import WRITTEN_PREFIX
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
@@ -22,7 +21,6 @@ from millstream_server.search.gather.request import check_query, starting_positi
 from millstream_server.search.gather.search import Search
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.results.aggregation import Aggregation
-from millstream_server.search.schema_versions.advice import FieldUses, Uses
 
 _RETRY_AFTER_MS = 1000
 _WAITING_MAX = 256
@@ -108,7 +106,6 @@ class Searches:
         request: pb.SearchRequest,
         caller: Caller,
         aggregation: Aggregation | None = None,
-        aggregated_fields: Sequence[str] = (),
     ) -> AsyncGenerator[pb.SearchResponse]:
         """Like ``search``, for a call that has been admitted. With an aggregation, the request must
         have an empty ``count``, and the responses only report progress, unless the aggregation is a
@@ -118,9 +115,6 @@ class Searches:
         hints = check_query(request.query)
         position = starting_position(request, context.clock.wall_ms())
         await self._select_topics(request, scope, position, caller)
-        count = request.count
-        # SQL asks for ``@written.level`` beside ``level``, which needs no second warning.
-        shown = [name for name in request.fields if not name.startswith(WRITTEN_PREFIX)]
         principal = principal_text(caller.principal)
         hints += (
             Hint(text, is_negated=False) for text in scope.hints(self._routing.image, principal)
@@ -130,7 +124,6 @@ class Searches:
             scope,
             position,
             hints,
-            FieldUses(request.query, [*count.fields, *shown, *aggregated_fields], count.statistics),
             aggregation,
             partial(scope.permission_warnings, reader=principal),
         )
@@ -141,7 +134,6 @@ class Searches:
     async def run_logql(
         self,
         logql: str,
-        uses: Uses,
         request: pb.SearchRequest,
         caller: Caller,
         aggregation: Aggregation,
@@ -155,9 +147,7 @@ class Searches:
         position = SearchPosition(*times_ms, context.clock.wall_ms())
         await self._refresh()
         position.add(scope.topics(self._routing.image))
-        search = self._search_for(caller)(
-            request, scope, position, (), uses, aggregation, logql=logql
-        )
+        search = self._search_for(caller)(request, scope, position, (), aggregation, logql=logql)
         responses = self.with_policies(
             search.responses(), request.topics, "", caller, accepts_topic
         )

@@ -16,6 +16,7 @@ from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.collectors import kind_of
 from millstream_server.search.scan.hit_cutoff import HitCutoff, Pausing
+from millstream_server.search.scan.resolved_fields import resolving
 from millstream_server.search.scan.scan import pausing_scan
 from millstream_server.search.scan.shared_probes import SharedProbes
 from millstream_server.search.scan.small_chunks import SMALL_BYTES, suits_joint_count
@@ -65,10 +66,6 @@ def _result_of(task: pb.ScanTask, schemas: Schemas) -> pb.ScanResult:
         return pb.ScanResult(findings=examine_split_lines(task))
     if task.HasField("record"):
         return pb.ScanResult(decoded=decoded_parts_of(task.record, schemas))
-    if task.compared_schema_ids:
-        from millstream_server.search.schema_versions.comparison import compare_versions
-
-        return compare_versions(task.compared_schema_ids, schemas)
     if task.bundled:
         return pb.ScanResult(bundled=_run_bundle(task.bundled, schemas))
     return _TimedScan(task, schemas, HitCutoff()).finish()
@@ -193,7 +190,7 @@ def _batch_source(task: pb.ScanTask, schemas: Schemas) -> BatchSource:
         blocks=_BLOCKS if is_cached else None,
         segment_id=(task.request.topic, segment.path, parsers),
         position=segment.position,
-        schemas=schemas,
+        schemas=resolving(schemas, task.request),
     )
 
 

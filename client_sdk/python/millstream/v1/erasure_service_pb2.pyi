@@ -151,9 +151,7 @@ class ErasurePlan(_message.Message):
     includes_dead_letters: _builtins.bool
     """Always true. It can be false only in a plan of version 0.7.0, whose erasure also deletes records that it has not scanned."""
     misses_schema_versions: _builtins.bool
-    """True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
-    `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
-    """
+    """Set only by release 0.7.0, whose queries could miss the other names of a field in a schema."""
     @_builtins.property
     def record_counts(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """Number of matching records by topic name, for every selected topic."""
@@ -249,7 +247,7 @@ class EraseRequest(_message.Message):
     anywhere: _builtins.bool
     """As in the plan's request."""
     ignore_schema_versions: _builtins.bool
-    """Erase despite `ErasurePlan.misses_schema_versions`."""
+    """Has no effect after release 0.7.0."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The keys of `ErasurePlan.record_counts`."""

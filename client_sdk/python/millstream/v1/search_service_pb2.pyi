@@ -781,8 +781,9 @@ Global___SearchCount: _TypeAlias = SearchCount  # noqa: Y015
 
 @_typing.final
 class SearchStatistic(_message.Message):
-    """A statistic of one group. A value is a number if it is finite, and a query such as `field>=0` compares it as one. Every element of an array
-    is a value. A percentile is the smallest value that at least this share of the values do not exceed.
+    """A statistic of one group. A value is a number if a query such as `field>=0` compares it as one, so a result may be infinite. A sum of
+    opposite infinities is NaN. Every element of an array is a value.
+    A percentile is the smallest value that at least this share of the values do not exceed.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

@@ -102,7 +102,7 @@ class FindMatchesResponse(_message.Message):
 
     @_builtins.property
     def used_schemas(self) -> _containers.RepeatedCompositeFieldContainer[_partition_search_service_pb2.UsedSchema]:
-        """The schemas of the scanned records."""
+        """The schemas of the scanned records. Only a leader of 0.7.0 reports them."""
 
     @_builtins.property
     def doubtful_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:

@@ -2596,6 +2596,7 @@ class PolicyRecord(_message.Message):
     USES_OWN_VALUES_FIELD_NUMBER: _builtins.int
     READS_SCHEMAS_FIELD_NUMBER: _builtins.int
     COVERS_COMPACTED_FIELD_NUMBER: _builtins.int
+    FOLLOWS_RENAMES_FIELD_NUMBER: _builtins.int
     hash_key: _builtins.bytes
     """The secret key of its hashes. It stays the same when the definition changes."""
     updated_by: _builtins.str
@@ -2608,6 +2609,8 @@ class PolicyRecord(_message.Message):
     """Unset in a policy of 0.5.0 or 0.6.0."""
     covers_compacted: _builtins.bool
     """Set for a mask that applies to compacted topics. It needs metadata version 18."""
+    follows_renames: _builtins.bool
+    """Set for a drop or a sample whose condition also matches the other names of a field in a schema. It needs metadata version 18."""
     @_builtins.property
     def policy(self) -> _policy_service_pb2.Policy:
         """The definition."""
@@ -2622,10 +2625,11 @@ class PolicyRecord(_message.Message):
         uses_own_values: _builtins.bool = ...,
         reads_schemas: _builtins.bool = ...,
         covers_compacted: _builtins.bool = ...,
+        follows_renames: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["covers_compacted", b"covers_compacted", "hash_key", b"hash_key", "policy", b"policy", "reads_schemas", b"reads_schemas", "updated_by", b"updated_by", "updated_ms", b"updated_ms", "uses_own_values", b"uses_own_values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["covers_compacted", b"covers_compacted", "follows_renames", b"follows_renames", "hash_key", b"hash_key", "policy", b"policy", "reads_schemas", b"reads_schemas", "updated_by", b"updated_by", "updated_ms", b"updated_ms", "uses_own_values", b"uses_own_values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -498,7 +498,6 @@ class SearchSpanResponse(_message.Message):
     OMITTED_FIELD_NUMBER: _builtins.int
     UNREADABLE_FIELD_NUMBER: _builtins.int
     LACKS_SEALING_FIELD_NUMBER: _builtins.int
-    USED_SCHEMAS_FIELD_NUMBER: _builtins.int
     COUNTS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
@@ -552,10 +551,6 @@ class SearchSpanResponse(_message.Message):
         """The records of the scanned part and the time range that name a schema, but cannot be decoded. Unset: there are none."""
 
     @_builtins.property
-    def used_schemas(self) -> _containers.RepeatedCompositeFieldContainer[Global___UsedSchema]:
-        """The schemas of the scanned records, whether or not they match. It may include those of neighboring records."""
-
-    @_builtins.property
     def counts(self) -> Global___ScannedCounts:
         """The groups and their counts."""
 
@@ -604,7 +599,6 @@ class SearchSpanResponse(_message.Message):
         omitted: Global___RemainingSpan | None = ...,
         unreadable: Global___UnreadableRecords | None = ...,
         lacks_sealing: _builtins.bool = ...,
-        used_schemas: _abc.Iterable[Global___UsedSchema] | None = ...,
         counts: Global___ScannedCounts | None = ...,
         fields: Global___ScannedFields | None = ...,
         signatures: Global___ScannedSignatures | None = ...,
@@ -616,7 +610,7 @@ class SearchSpanResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "erasure_matches", b"erasure_matches", "fields", b"fields", "omitted", b"omitted", "probes", b"probes", "result", b"result", "samples", b"samples", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "lacks_sealing", b"lacks_sealing", "message", b"message", "omitted", b"omitted", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "unreadable", b"unreadable", "used_schemas", b"used_schemas", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "lacks_sealing", b"lacks_sealing", "message", b"message", "omitted", b"omitted", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "unreadable", b"unreadable", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["counts", "fields", "signatures", "standing", "samples", "streams", "erasure_matches", "split_pieces"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
@@ -2050,7 +2044,6 @@ class ScanTask(_message.Message):
     BUNDLED_FIELD_NUMBER: _builtins.int
     SCHEMA_REVISION_FIELD_NUMBER: _builtins.int
     SCHEMA_REGISTRY_FIELD_NUMBER: _builtins.int
-    COMPARED_SCHEMA_IDS_FIELD_NUMBER: _builtins.int
     schema_revision: _builtins.int
     """The revision of the schema registry in the broker's image. In a bundle, only the outer task has it."""
     schema_registry: _builtins.bytes
@@ -2083,10 +2076,6 @@ class ScanTask(_message.Message):
     def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanTask]:
         """Instead of the other fields: chunks of one search, or of one round of alerts."""
 
-    @_builtins.property
-    def compared_schema_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Instead of a request and a source: the versions of a schema, oldest first, whose fields the worker compares."""
-
     def __init__(
         self,
         *,
@@ -2099,11 +2088,10 @@ class ScanTask(_message.Message):
         bundled: _abc.Iterable[Global___ScanTask] | None = ...,
         schema_revision: _builtins.int = ...,
         schema_registry: _builtins.bytes = ...,
-        compared_schema_ids: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "record", b"record", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "bundled", b"bundled", "compared_schema_ids", b"compared_schema_ids", "record", b"record", "request", b"request", "schema_registry", b"schema_registry", "schema_revision", b"schema_revision", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "bundled", b"bundled", "record", b"record", "request", b"request", "schema_registry", b"schema_registry", "schema_revision", b"schema_revision", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed", "archived", "split_lines", "record"]  # noqa: Y015
     _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
@@ -2254,7 +2242,6 @@ class ScanResult(_message.Message):
     MISSING_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     DECODED_FIELD_NUMBER: _builtins.int
-    FIELD_CHANGES_FIELD_NUMBER: _builtins.int
     NEEDS_REFRESH_FIELD_NUMBER: _builtins.int
     INDEX_ERROR_FIELD_NUMBER: _builtins.int
     BUNDLED_FIELD_NUMBER: _builtins.int
@@ -2263,8 +2250,6 @@ class ScanResult(_message.Message):
     PLAIN_GROUPS_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
     """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
-    field_changes: _builtins.bytes
-    """The result for `ScanTask.compared_schema_ids`: a list of `FieldChange` in MessagePack."""
     needs_refresh: _builtins.bool
     """The scan was slower because the search index or the field columns are missing, corrupt or outdated."""
     index_error: _builtins.str
@@ -2305,7 +2290,6 @@ class ScanResult(_message.Message):
         missing: Global___CacheMiss | None = ...,
         findings: Global___SplitLineFindings | None = ...,
         decoded: _search_service_pb2.SearchHit | None = ...,
-        field_changes: _builtins.bytes = ...,
         needs_refresh: _builtins.bool = ...,
         index_error: _builtins.str = ...,
         bundled: _abc.Iterable[Global___ScanResult] | None = ...,
@@ -2313,11 +2297,11 @@ class ScanResult(_message.Message):
         met_unknown_schema: _builtins.bool = ...,
         plain_groups: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["decoded", b"decoded", "field_changes", b"field_changes", "findings", b"findings", "missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["decoded", b"decoded", "findings", b"findings", "missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "decoded", b"decoded", "field_changes", b"field_changes", "findings", b"findings", "index_error", b"index_error", "met_unknown_schema", b"met_unknown_schema", "missing", b"missing", "needs_refresh", b"needs_refresh", "needs_registry", b"needs_registry", "outcome", b"outcome", "plain_groups", b"plain_groups", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "decoded", b"decoded", "findings", b"findings", "index_error", b"index_error", "met_unknown_schema", b"met_unknown_schema", "missing", b"missing", "needs_refresh", b"needs_refresh", "needs_registry", b"needs_registry", "outcome", b"outcome", "plain_groups", b"plain_groups", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing", "findings", "decoded", "field_changes"]  # noqa: Y015
+    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing", "findings", "decoded"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
 

@@ -21,7 +21,6 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.code_spans import listed_as_code
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.service import Searches
-from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.service import past_series
 
 _USUAL_WINDOWS = 20_000
@@ -69,7 +68,6 @@ async def backtest(
     )
     report = _BacktestReport(machine, response)
     first_run = await _run(machine, series, traces, last_ms, report.update)
-    response.warnings.extend(await _version_warnings(context, series))
     response.warnings.extend(series.warnings)
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
     if traces is not None and traces.is_cut:
@@ -77,7 +75,7 @@ async def backtest(
             "The period has too many errors to compare all their trace IDs, so a live rule may "
             "fire less often; test a shorter period."
         )
-    topics = set(series.topic_schemas)
+    topics = series.topics
     if skewed := sorted(name for name in topics if wrong_clock_ms.get(name, -1) >= period.start):
         response.warnings.append(
             f"A sender of {listed_as_code(skewed)} has a wrong clock. A live rule counts its lines "
@@ -106,13 +104,7 @@ async def likely_mistakes(
     if series.reader is not None:  # A live rule waits for more lines before it warns.
         series.reader.diagnosis.conclude(is_complete=False)
     about_query = (text for text in series.warnings if text not in series.topic_warnings)
-    mistakes = filter(series.shows_mistake, about_query)
-    return [*await _version_warnings(context, series), *mistakes]
-
-
-async def _version_warnings(context: SearchContext, series: StandingSeries) -> list[str]:
-    registry = context.routing.image.schemas
-    return await context.versions.warnings(registry, series.topic_schemas, series.field_uses)
+    return list(filter(series.shows_mistake, about_query))
 
 
 async def _suggest(

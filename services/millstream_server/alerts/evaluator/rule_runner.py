@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
 from itertools import filterfalse
 
 import structlog
@@ -19,7 +18,6 @@ from millstream_server.alerts.owners import expiry_warning, owner_caller
 from millstream_server.cluster.topic_scope import Scope
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.service import StandingQueries
@@ -68,10 +66,6 @@ class RuleRunner:
         self._has_logged_error = False
         self._next_preference_ms = 0
         self.arrival_warnings = ArrivalWarnings()
-        self._version_check: asyncio.Task[None] | None = None
-        self._version_warnings: list[str] = []
-        # The revision of the schema registry and the topics to which those warnings apply.
-        self._checked: tuple[int, dict[str, set[SchemaUse]]] | None = None
 
     @property
     def access(self) -> Access | None:
@@ -97,7 +91,6 @@ class RuleRunner:
         warnings = [] if series is None else series.window_warnings(self.machine.state.evaluated_ms)
         is_doubtful = bool(self._doubts(warnings))
         warnings += [warning.text for warning in self._current_arrival_warnings()]
-        warnings += [] if series is None else self._version_warnings
         if self.owner_warning:
             warnings.append(self.owner_warning)
         return status_of(self.machine, warnings, listed_max, is_doubtful=is_doubtful)
@@ -139,9 +132,6 @@ class RuleRunner:
         self._look_up_lost_fields(tasks, caller)
         if not is_held:
             self._task = tasks.create_task(self._evaluate(self._series, now_ms), name="alert-rule")
-        if self._needs_version_check(self._series):
-            check = self._check_versions(self._series)
-            self._version_check = tasks.create_task(check, name="alert-rule-versions")
 
     def abandon(self) -> None:
         """Stop the current tick, because the rule was changed or deleted."""
@@ -151,25 +141,6 @@ class RuleRunner:
     def _current_arrival_warnings(self) -> list[ArrivalWarning]:
         now_ms = self._context.clock.wall_ms()
         return self.arrival_warnings.current(self.machine.state.rule, self.readable, now_ms)
-
-    def _needs_version_check(self, series: StandingSeries) -> bool:
-        revision = self._context.cluster.image.schemas.revision
-        if (
-            not revision
-            or series.reader is None
-            or self._checked == (revision, series.topic_schemas)
-        ):
-            return False
-        return self._version_check is None or self._version_check.done()
-
-    async def _check_versions(self, series: StandingSeries) -> None:
-        """Notice a field that was renamed after the rule was created. The next tick retries."""
-        registry, topics = self._context.cluster.image.schemas, series.topic_schemas
-        with suppress(ServiceError):
-            self._version_warnings = await self._context.search.versions.strict_warnings(
-                registry, topics, series.field_uses
-            )
-            self._checked = registry.revision, topics
 
     def _look_up_lost_fields(self, tasks: asyncio.TaskGroup, caller: Caller) -> None:
         names = set(self.machine.lost_fields) - self._lookup.asked

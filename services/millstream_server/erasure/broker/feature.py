@@ -54,7 +54,6 @@ class BrokerErasure:
             self._context,
             log=log,
             evaluation=evaluation,
-            schema_versions=search.context.versions,
             search_workers=search.workers,
             rewriter=sealing.rewriter,
             thread=thread,

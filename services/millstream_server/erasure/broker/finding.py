@@ -97,8 +97,6 @@ class FoundMatches(NamedTuple):
     pieces: Sequence[pb.LinePiece] = ()
     #: The records that could be searched only as bytes.
     unreadable: pb.UnreadableRecords | None = None
-    #: The schemas of the scanned records.
-    used_schemas: Sequence[pb.UsedSchema] = ()
 
 
 class _PartitionScans:
@@ -140,7 +138,6 @@ class _PartitionScans:
                 other_case=_runs_of(response.erasure_matches.other_case),
                 pieces=response.split_pieces.pieces,
                 unreadable=response.unreadable,
-                used_schemas=response.used_schemas,
             )
 
     def _check(self, response: pb.SearchSpanResponse) -> None:

@@ -20,11 +20,9 @@ from millstream_server.erasure.planning.scanned_offsets import (
     unscanned_offsets,
 )
 from millstream_server.logs.parsers.topic_parsers import parsers_for
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.language.erasure_query import erasure_filter
 from millstream_server.search.language.positions import everywhere
 from millstream_server.search.results.unreadable import UnreadableTally
-from millstream_server.search.scan.messages import schemas_in, used_schemas
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.erased_offsets import (
     ErasedOffsets,
@@ -75,7 +73,6 @@ class _Matches:
         self._further: list[ErasedRun] = []
         self._other_case: list[ErasedRun] = []
         self._unreadable = UnreadableTally()
-        self._schemas: set[SchemaUse] = set()
 
     async def collect(
         self, scans: AsyncIterator[FoundMatches], matched: list[ErasedRun]
@@ -87,7 +84,6 @@ class _Matches:
                 covered.append(found.covered)
             if found.unreadable is not None:
                 self._unreadable.add(self.topic, self.key.partition, found.unreadable)
-            self._schemas.update(schemas_in(found.used_schemas))
             matched.extend(found.ranges)
             check_run_count(len(matched))
             if len(self._further) < RUNS_MAX:  # No erasure could hold more.
@@ -118,7 +114,6 @@ class _Matches:
         response.records.CopyFrom(encode_records(partitions))
         response.further_record_count = ErasedOffsets(self._further).count
         response.other_case_count = ErasedOffsets(self._other_case).count
-        response.used_schemas.extend(used_schemas(self._schemas))
         response.unreadable_count = self._unreadable.count
         response.first_unreadable = self._unreadable.first
         for offsets in unscanned:

@@ -10,7 +10,6 @@ from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.sealing.broker.rewriter import SegmentRewriter
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from millstream_server.search.workers import Workers
 
 if TYPE_CHECKING:
@@ -31,7 +30,6 @@ class ErasureParts:
         *,
         log: LocalLog,
         evaluation: AlertEvaluator,
-        schema_versions: SchemaVersionChecks,
         search_workers: Workers,
         rewriter: SegmentRewriter,
         thread: Executor,
@@ -40,7 +38,6 @@ class ErasureParts:
         self.context = context
         self.evaluation = evaluation
         self._log = log
-        self._schema_versions = schema_versions
         self._search_workers = search_workers
         self._rewriter = rewriter
         self._thread = thread
@@ -58,9 +55,7 @@ class ErasureParts:
         """The plans that wait for their confirmation."""
         from millstream_server.erasure.broker.pending_plans import PendingPlans
 
-        return PendingPlans(
-            self.context, self.ledger, self.follow_ups, self._schema_versions, self._search_workers
-        )
+        return PendingPlans(self.context, self.ledger, self.follow_ups, self._search_workers)
 
     @cached_property
     def follow_ups(self) -> "AlertFollowUps":

@@ -13,7 +13,6 @@ from millstream_server.erasure.broker.follow_ups import AlertFollowUps
 from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.planned_erasure import PlannedErasure
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from millstream_server.search.workers import Workers
 
 _PLANS_MAX = 16
@@ -30,7 +29,6 @@ class PendingPlans:
         context: ErasureContext,
         ledger: ErasureLedger,
         follow_ups: AlertFollowUps,
-        schema_versions: SchemaVersionChecks,
         workers: Workers,
     ) -> None:
         self._context = context
@@ -39,7 +37,6 @@ class PendingPlans:
         self._plans: dict[tuple[str, frozenset[str], bytes], PlannedErasure] = {}
         self._scans = asyncio.Semaphore(_SCANS_MAX)
         self._follow_ups = follow_ups
-        self._schema_versions = schema_versions
         self._workers = workers
 
     async def create(
@@ -66,7 +63,6 @@ class PendingPlans:
     async def _scan(self, plan: PlannedErasure, caller: Caller) -> None:
         async with self._scans:
             await plan.scan(caller.access)
-            await plan.check_schema_versions(self._schema_versions)
 
     async def confirm(self, request: pb.EraseRequest, caller: Caller) -> pb.EraseResponse:
         """Serve `Erase`. The caller's permissions were checked for the request's topics."""
@@ -80,12 +76,6 @@ class PendingPlans:
             raise ServiceError(Reason.INVALID_REQUEST, "topics: must be the topics of the plan")
         if request.anywhere != plan.wanted.anywhere:
             raise ServiceError(Reason.INVALID_REQUEST, "anywhere: must be as in the plan's request")
-        if plan.summary.misses_schema_versions and not request.ignore_schema_versions:
-            raise ServiceError(
-                Reason.INVALID_REQUEST,
-                "nothing was erased, because the query does not cover all schema versions; change "
-                "it as the plan's warnings say, or set ignore_schema_versions",
-            )
         is_noted = await self._store_note(plan)
         number = await self._ledger.begin(
             request.plan_id,

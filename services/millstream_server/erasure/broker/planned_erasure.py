@@ -1,14 +1,14 @@
 """Scans the cluster for the records that an erasure would remove."""
 
 import asyncio
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.topics.topic_config import settings
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_protocol.v1.partition_search_service_pb2 import UsedSchema
 from millstream_server.broker.forwarding.queue_listing import list_queues
 from millstream_server.cluster.erasures.wire import run_count
 from millstream_server.cluster.topic_scope import names_topic
@@ -38,10 +38,7 @@ from millstream_server.erasure.planning.plans import (
 from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.schemas.decoding import SchemaUse
-from millstream_server.search.scan.messages import schemas_in
-from millstream_server.search.schema_versions.advice import FieldUses
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
+from millstream_server.schemas.decoding.versions.lineages import Lineages
 from millstream_server.search.workers import Workers
 
 _CONCURRENT_SCANS = 4
@@ -78,7 +75,6 @@ class PlannedErasure:
         self._other_case_count = 0
         self._unreadable: dict[tuple[str, int], tuple[int, str]] = {}
         self._doubtful_lines: set[tuple[str, int, int]] = set()
-        self._used_schemas: defaultdict[str, set[SchemaUse]] = defaultdict(set)
 
     async def scan(self, access: Access) -> None:
         """Find all matches. Raises ServiceError if any partition cannot be scanned completely."""
@@ -113,13 +109,16 @@ class PlannedErasure:
         unrecorded_url = await unrecorded_backup_url(context.replicas.context)
         add_places(summary, unrecorded_backup_warnings(unrecorded_url))
 
-    async def check_schema_versions(self, checks: SchemaVersionChecks) -> None:
-        """After ``scan``, warn if the query misreads some schema versions. Raises ServiceError."""
-        uses = FieldUses(self.wanted.query, hides_values=True)
-        topics = {topic: self._used_schemas[topic] for topic in self.wanted.topics}
-        found = await checks.strict_warnings(self._context.image.schemas, topics, uses)
-        self.summary.warnings.extend(found)
-        self.summary.misses_schema_versions = bool(found)
+    def _check_resolved(self, topic: str, used: Iterable[UsedSchema]) -> None:
+        """Only a leader of 0.7.0 reports its schemas. It would miss a field's other names."""
+        lineages = Lineages(self._context.image.schemas)
+        known = (each for each in used if each.id in lineages.registry.schemas)
+        if any(len(lineages.of(topic, (each.id, each.is_key))) > 1 for each in known):
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"the schema of {as_code(topic)} has several versions, which one of its leaders "
+                "cannot resolve; finish the upgrade, and then erase again",
+            )
 
     async def _select(self, access: Access) -> list[TargetTopic]:
         """Return the topics to scan, and add the omitted ones to the summary."""
@@ -218,10 +217,10 @@ class PlannedErasure:
         self._deleted.take(request, found)
         self._run_count += run_count(found.records)
         check_run_count(self._run_count)
+        self._check_resolved(topic, found.used_schemas)
         self.records.MergeFrom(found.records)
         add_matches(self.summary, topic, found)
         self._other_case_count += found.other_case_count
-        self._used_schemas[topic] |= schemas_in(found.used_schemas)
         if found.unreadable_count:
             count, first = self._unreadable.get((topic, partition), (0, found.first_unreadable))
             self._unreadable[topic, partition] = count + found.unreadable_count, first

@@ -98,7 +98,13 @@ def _rewritten(
     # A part with a schema is masked by the positions in its own record.
     lines = [rows for rows in lines if finder.parts.keys().isdisjoint(rows)]
     read_with = partial(
-        _records_of, rules, batches, finder.parts, may_grow=may_grow, needs_list=bool(lines)
+        _records_of,
+        rules,
+        batches,
+        finder.parts,
+        schemas,
+        may_grow=may_grow,
+        needs_list=bool(lines),
     )
     records = read_with(ParserSet.decode(rules.parsers))
     joined = JoinedLines(records, lines) if lines and isinstance(records, ListedRecords) else None
@@ -137,6 +143,7 @@ def _records_of(
     rules: TopicRules,
     batches: list[_SentBatch],
     parts: dict[int, list[TypedPart]],
+    schemas: Schemas,
     parsers: ParserSet,
     *,
     may_grow: bool,
@@ -146,7 +153,13 @@ def _records_of(
     if parts or rules.is_compacted:
         typed_form = CompactedRecords if rules.is_compacted else TypedRecords
         return typed_form(
-            rules.topic, parsers, decoded, parts, may_grow=may_grow, is_log_topic=rules.is_log_topic
+            rules.topic,
+            parsers,
+            decoded,
+            parts,
+            schemas,
+            may_grow=may_grow,
+            is_log_topic=rules.is_log_topic,
         )
     size_bytes = sum(batch.size_bytes for batch in decoded)
     is_large = batches[-1].rows.stop > _LISTED_RECORDS_MAX or size_bytes > _LISTED_BYTES_MAX

@@ -8,6 +8,10 @@ With ``search.mode=events``, a condition tests each record both as a log line an
 mask needs either result, and a drop both. A mask thus covers every record that a search shows, a
 drop removes no other, and the setting cannot make a stored policy mask less or drop more.
 
+A search also resolves the versions of a schema. A mask needs that result, or the result for the
+record as it is written. A drop needs it, and also the result without defaults, because a default is
+no data of the record. A drop without ``follows_renames`` needs the result as it is written instead.
+
 If a part's schema is not registered, a mask cannot find the fields that it names, so the part
 counts as a binary match. It is only passed and counted where a rejection might be wrong, or if the
 mask predates schemas: without a registered schema, nothing asks for its confirmation.
@@ -192,7 +196,7 @@ def _meeting(
     """Return the rows that meet a policy's condition, in the safer of the readings."""
 
     def matching(read: TaskRecords, rows: Booleans) -> Booleans:
-        return _matching(_condition_of(rule, read.parsers), read.decoded, rows)
+        return _meeting_in_versions(rule, read, rows)
 
     as_lines = matching(records, among)
     if events is None:
@@ -200,6 +204,22 @@ def _meeting(
     if rule.mask is None:
         return matching(events, as_lines)
     return as_lines | matching(events, among & ~as_lines)
+
+
+def _meeting_in_versions(rule: PolicyRule, records: TaskRecords, among: Booleans) -> Booleans:
+    condition, written = _condition_of(rule, records.parsers), records.decoded
+    if condition.term is None:
+        return among
+    resolved = records.resolved(condition.term, with_defaults=True)
+    if resolved is written:
+        return _matching(condition, written, among)
+    is_unreadable = among & resolved.with_unreadable_part()
+    as_searched = _matching(condition, resolved, among & ~is_unreadable)
+    if rule.mask is not None:
+        return as_searched | is_unreadable | _matching(condition, written, among & ~as_searched)
+    if rule.follows_renames:
+        written = records.resolved(condition.term, with_defaults=False)
+    return _matching(condition, written, as_searched)
 
 
 def _condition_of(rule: PolicyRule, parsers: ParserSet) -> CompiledFilter:

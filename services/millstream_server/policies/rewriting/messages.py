@@ -29,6 +29,7 @@ class PolicyRule(Struct, frozen=True):
     #: As in ``PolicyRecord``. They say which changes the policy predates.
     uses_own_values: bool = True
     reads_schemas: bool = True
+    follows_renames: bool = True
 
     @property
     def mentions(self) -> Mentions:

@@ -26,6 +26,7 @@ from millstream_server.policies.serving.previews import PolicyPreviews
 from millstream_server.policies.topics import compacted_topics_of, removes_lines
 from millstream_server.policies.unconfirmed import (
     edited_record,
+    follows_renames,
     is_unconfirmed,
     new_record,
     unconfirmed_risks,
@@ -99,6 +100,7 @@ class _Policies(TopicItems[pb.Policy, PolicyRecord]):
         record.covers_compacted = compacted_topics.covers_compacted(
             wanted.policy, None if confirms else old, image, log_topics
         )
+        record.follows_renames = follows_renames(wanted.policy, None if confirms else old, image)
         record.updated_by = self.permissions.principal
         record.updated_ms = self.transaction.now_ms
         self.transaction.change.policies.append(record)

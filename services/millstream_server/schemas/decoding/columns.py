@@ -27,6 +27,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.limits import TextBudget
 from millstream_server.schemas.decoding.records import BINARY_KEY_BYTES, Decoders, decode_part
+from millstream_server.schemas.decoding.versions.resolver import FieldResolver
 
 #: A column has at most this much text before its last value.
 COLUMN_BYTES_MAX = 32 << 20
@@ -58,18 +59,22 @@ class DecodedColumns(NamedTuple):
     #: The number of keys and values for each id or GUID that is not registered. It is zero for an
     #: id that only binary keys or log lines after stray zeros have.
     unknown: Counter[SchemaKey]
-    #: The rows that each schema has decoded.
-    used: dict[SchemaUse, Integers]
+    #: The schemas that have decoded rows.
+    used: set[SchemaUse]
 
 
 def decode_columns(
-    keys: pa.Array, values: pa.Array, headers: HeaderSets, schemas: Decoders
+    keys: pa.Array,
+    values: pa.Array,
+    headers: HeaderSets,
+    schemas: Decoders,
+    resolver: FieldResolver | None = None,
 ) -> DecodedColumns | None:
     """Decode binary arrays. Return None, without touching single rows, if no row begins with a
     zero byte or has a schema's header. Raises TooMuchTextError, and what ``schemas`` raises."""
     is_unreadable = np.zeros(len(values), bool)
     unknown: Counter[SchemaKey] = Counter()
-    used: dict[SchemaUse, Integers] = {}
+    used: set[SchemaUse] = set()
 
     def decoded(
         column: pa.Array, header_name: str, is_alone: Booleans
@@ -90,7 +95,7 @@ def decode_columns(
             if not number % _RESERVE_VALUES:
                 budget.set_reserve(_RESERVE_BYTES)
             text, schema_id, problem, key = decode_part(
-                items[row], own, header_name, schemas, budget, alone
+                items[row], own, header_name, schemas, budget, alone, resolver
             )
             if text is not None:
                 items[row] = text
@@ -101,8 +106,8 @@ def decode_columns(
             if key is not None:
                 unknown[key] += bool(problem)
         for schema_id, own_rows in decoded_rows.items():
-            used[schema_id, header_name == KEY_SCHEMA_HEADER] = numbers = np.array(own_rows)
-            is_decoded[numbers] = True
+            used.add((schema_id, header_name == KEY_SCHEMA_HEADER))
+            is_decoded[own_rows] = True
         return buffers.binary_array(items) if decoded_rows else column, is_decoded
 
     lines, is_event = decoded(values, VALUE_SCHEMA_HEADER, np.zeros(len(values), bool))

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 from uuid import UUID
 
 import msgspec
@@ -18,6 +18,9 @@ from millstream.record.schema_ids import (
 from millstream_server.logs.masking.binary import is_binary
 from millstream_server.schemas.decoding.decoder import Decoder
 from millstream_server.schemas.decoding.limits import TextBudget
+
+if TYPE_CHECKING:
+    from millstream_server.schemas.decoding.versions.resolver import FieldResolver
 
 _Headers = Sequence[tuple[str, bytes | None]]
 
@@ -61,12 +64,18 @@ _PLAIN = DecodedPart()
 
 
 def decode_record(
-    key: bytes | None, value: bytes | None, headers: _Headers, schemas: Decoders
+    key: bytes | None,
+    value: bytes | None,
+    headers: _Headers,
+    schemas: Decoders,
+    resolver: "FieldResolver | None" = None,
 ) -> DecodedRecord | None:
     """Return None if neither part names a schema. Raises only what ``schemas`` raises."""
-    of_value = decode_part(value, headers, VALUE_SCHEMA_HEADER, schemas, TextBudget())
+    of_value = decode_part(
+        value, headers, VALUE_SCHEMA_HEADER, schemas, TextBudget(), False, resolver
+    )
     is_alone = not of_value.names_schema
-    of_key = decode_part(key, headers, KEY_SCHEMA_HEADER, schemas, TextBudget(), is_alone)
+    of_key = decode_part(key, headers, KEY_SCHEMA_HEADER, schemas, TextBudget(), is_alone, resolver)
     decoded = DecodedRecord(of_key, of_value)
     return decoded if decoded.key.names_schema or decoded.value.names_schema else None
 
@@ -78,9 +87,11 @@ def decode_part(
     schemas: Decoders,
     budget: TextBudget,
     is_alone: bool = False,
+    resolver: "FieldResolver | None" = None,
 ) -> DecodedPart:
     """Decode a key or a value. ``header_name`` is the header that can name its schema.
-    ``is_alone`` is True for a key whose value names no schema."""
+    ``is_alone`` is True for a key whose value names no schema. Without a ``resolver``, the text has
+    only the fields of the writer's schema."""
     has_header = bool(headers) and dict(headers).get(header_name) is not None
     if data is None or not (has_header or has_prefix(data)):
         return _PLAIN
@@ -98,13 +109,16 @@ def decode_part(
             return _unregistered(key)
         return DecodedPart(unknown=key)
     allowance = budget.allowance(len(data))
+    is_key = header_name == KEY_SCHEMA_HEADER
     try:
         text = decoder.text(framed, allowance)
+        if resolver is not None:
+            text = resolver.resolved(text, decoder.schema, framed, allowance.limit, is_key=is_key)
     except ValueError as error:
         budget.spend(allowance, 0)
         return DecodedPart(None, decoder.schema.id, str(error))
     budget.spend(allowance, len(text))
-    if header_name == KEY_SCHEMA_HEADER:
+    if is_key:
         text = _bare(text)
     # This runs for every record, and a named tuple's own constructor is slow.
     return tuple.__new__(DecodedPart, (text, decoder.schema.id, "", None))

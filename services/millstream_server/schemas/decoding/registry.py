@@ -1,12 +1,18 @@
 """A worker's copy of the schema registry, and the view of it for one task."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from copy import copy
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 from millstream.record.schema_ids import SchemaKey, prefix
 from millstream_metadata.schemas import SchemaRegistry, content_of
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.decoder import Decoder, RegisteredSchema
 from millstream_server.schemas.sources import as_dependencies, referenced
+
+if TYPE_CHECKING:
+    from millstream_server.schemas.decoding.versions.resolver import AppliedEdits, FieldResolver
 
 _DECODERS_MAX = 256
 
@@ -22,7 +28,7 @@ class KnownSchemas:
         self.registry = SchemaRegistry()
         self.shared_prefix = b""
         # An id never changes its schema, so the decoders outlive an update.
-        self.decoder_of = lru_cache(_DECODERS_MAX)(self._new_decoder)
+        self.decoder_of = lru_cache(_DECODERS_MAX)(lambda each: Decoder(self.schema(each)))
 
     def update(self, encoded: bytes) -> None:
         """Take ``SchemaRegistry.encoded``, unless it is empty or older than the copy."""
@@ -35,15 +41,15 @@ class KnownSchemas:
         """Return the view for a task that must know the schemas of this revision."""
         return Schemas(self, revision)
 
-    def _new_decoder(self, schema_id: int) -> Decoder:
+    def schema(self, schema_id: int) -> RegisteredSchema:
+        """Return a registered schema."""
         schemas = self.registry.schemas
         record = schemas[schema_id]
         content = content_of(record)
         dependencies = as_dependencies(referenced(schemas, content.schema, record.reference_ids))
-        schema = RegisteredSchema(
+        return RegisteredSchema(
             content.schema.text, dependencies, content.descriptor, id=schema_id, type=record.type
         )
-        return Decoder(schema)
 
 
 def _shared_prefix(ids: Collection[int]) -> bytes:
@@ -63,6 +69,15 @@ class Schemas:
         self._revision = revision
         #: True once a key was unknown. The record may have arrived before its schema.
         self.met_unknown = False
+        #: Adds the fields that a query names to the decoded text. None: the text is as written.
+        self.resolver: FieldResolver | None = None
+        self._of_task = self
+
+    def with_resolver(self, resolver: "FieldResolver") -> "Schemas":
+        """Return the view for one query, which reports unknown keys to this one."""
+        view = copy(self)
+        view.resolver = resolver
+        return view
 
     def decoder(self, key: SchemaKey) -> Decoder | None:
         """Return the decoder for an id or a GUID, or None if it is unknown. Raises RegistryNeeded
@@ -73,16 +88,25 @@ class Schemas:
             return self._known.decoder_of(schema_id)
         if registry.revision < self._revision:
             raise RegistryNeeded
-        self.met_unknown = True
+        self._of_task.met_unknown = True
         return None
+
+    def edits_of(self, uses: Iterable[SchemaUse]) -> "AppliedEdits":
+        """Return how the resolver changes the records with some schemas. Raises RegistryNeeded."""
+        return self.resolver.applied(uses) if self.resolver else frozenset()
+
+    @property
+    def current(self) -> KnownSchemas:
+        """The worker's copy. Raises RegistryNeeded if it is older than the task's revision."""
+        if self._known.registry.revision < self._revision:
+            raise RegistryNeeded
+        return self._known
 
     @property
     def shared_prefix(self) -> bytes:
         """The bytes with which the prefixes of all registered ids begin, or none if there is no
         schema. Raises RegistryNeeded if the copy is too old to tell."""
-        if self._known.registry.revision < self._revision:
-            raise RegistryNeeded
-        return self._known.shared_prefix
+        return self.current.shared_prefix
 
     @property
     def is_empty(self) -> bool:

@@ -171,11 +171,11 @@ class _Piece(NamedTuple):
         """A record that makes the decoder fail counts as unreadable. If its schema counted as
         unknown, the row group would stay stale, and every search would ask for a refresh."""
         try:
-            decoded = decode_columns(keys, values, headers, schemas)
+            decoded = decode_columns(keys, values, headers, schemas, schemas.resolver)
         except RegistryNeeded, TooMuchTextError:
             raise
         except Exception:  # noqa: BLE001 - the records must be sealed whatever the decoder does
-            decoded = decode_columns(keys, values, headers, _Guarded(schemas))
+            decoded = decode_columns(keys, values, headers, _Guarded(schemas), schemas.resolver)
         if decoded is None:
             return cls(keys, values, None)
         return cls(decoded.keys, decoded.values, decoded)

@@ -16,7 +16,6 @@ from millstream_server.search.broker.servicer import (
 )
 from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.loki.service import LOKI_QUERY_SERVICE
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from millstream_server.search.service import Searches
 from millstream_server.search.workers import Workers
 
@@ -48,7 +47,6 @@ class BrokerSearch:
             memory_bytes=config.search_memory_bytes,
             failover_ms=config.search_failover_ms,
             forward_timeout_ms=config.forward_timeout_ms,
-            versions=SchemaVersionChecks(self.workers.run),
         )
         self.searches = Searches(self.context)
         self._servicer = SearchServicer(self.searches, streams)

@@ -11,7 +11,6 @@ from millstream_protocol.v1 import partition_search_service_pb2_grpc as pb_grpc
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 
 
 class Routing(Protocol):
@@ -57,7 +56,6 @@ class SearchContext(Struct, frozen=True):
     memory_bytes: int
     failover_ms: int
     forward_timeout_ms: int
-    versions: SchemaVersionChecks
     # The partitions for which a search has recently waited in vain, by topic id, number and leader
     # epoch. Each has the monotonic time until which other searches wait only briefly for it.
     unavailable_until_ms: dict[tuple[bytes, int, int], int] = field(default_factory=dict)

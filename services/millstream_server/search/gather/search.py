@@ -38,9 +38,6 @@ from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.counts.merge import CountTotals
 from millstream_server.search.results.hits import HitSelection
 from millstream_server.search.results.unreadable import UnreadableTally
-from millstream_server.search.scan.messages import schemas_in
-from millstream_server.search.schema_versions.advice import Uses
-from millstream_server.search.schema_versions.checks import VersionWatch
 
 _Responses = AsyncGenerator[search_pb.SearchResponse]
 
@@ -75,7 +72,6 @@ class Search:
         scope: Scope,
         position: SearchPosition,
         hints: Sequence[Hint],
-        uses: Uses,
         aggregation: Aggregation | None = None,
         check_permissions: Callable[[Image], list[str]] = lambda image: [],
         logql: str | None = None,
@@ -95,7 +91,6 @@ class Search:
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
         self._totals = CountTotals(request.count, context.memory_bytes)
         self._result_warnings: list[str] = []
-        self._versions = VersionWatch(context.versions, uses)
         own_kind = self._totals if request.HasField("count") else HitSelection(request)
         self._aggregation: Aggregation = aggregation or own_kind
         self._diagnosis = FieldDiagnosis(request.query, request.count, request.fields)
@@ -120,7 +115,6 @@ class Search:
 
     async def responses(self) -> _Responses:
         """Yield the responses. Raises ServiceError."""
-        await self._check_versions()
         if not self._position.following:
             async with aclosing(self._search_stored()) as responses:
                 async for response in responses:
@@ -153,7 +147,6 @@ class Search:
         async with aclosing(self._stored_rounds(unfinished)) as responses:
             async for response in responses:
                 yield response
-        await self._check_versions()
         is_complete = self._merge.is_done and not self._failures()
         # A search that continues from a cursor knows nothing about the lines before it.
         self._diagnosis.conclude(is_complete=is_complete and not self._request.cursor)
@@ -204,7 +197,6 @@ class Search:
                 async with aclosing(self._round(ranges, stored=stored)) as responses:
                     async for response in responses:
                         yield response
-            await self._check_versions()
             failures = [
                 (failure.topic, failure.partition, failure.error, failure.permanent)
                 for failure in self._failures()
@@ -212,7 +204,7 @@ class Search:
             self._diagnosis.conclude(is_complete=False, is_following=True)
             hides_spans = self._spans.hides_any(self._topics())
             warnings = self._diagnosis.warnings, self._permission_warnings, self._unreadable.first
-            problems = failures, warnings, self._versions.warnings, hides_spans
+            problems = failures, warnings, hides_spans
             if problems != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
                 reported = problems
                 yield self._response()
@@ -287,9 +279,6 @@ class Search:
             for scan in scans:
                 scan.cancel()
             await asyncio.gather(*scans, return_exceptions=True)
-
-    async def _check_versions(self) -> None:
-        await self._versions.check(self._context.routing.image.schemas, self._topics())
 
     def _add_provisional_counts(self, response: search_pb.SearchResponse) -> None:
         if self._request.provisional and self._now_ms() >= self._provisional_due_ms:
@@ -382,7 +371,6 @@ class Search:
         if response.error:
             partition.loss = _error_in(response)
         self._unreadable.add(partition.topic, partition.number, response.unreadable)
-        self._versions.add(partition.topic, schemas_in(response.used_schemas))
         if self._in_stored:
             self._sealing.take(partition.topic, response)
         for _ in self._aggregation.add(response):
@@ -417,7 +405,7 @@ class Search:
         if not (is_counting or position.following):
             merge.note_progress()
         warnings = self._permission_warnings + self._diagnosis.warnings
-        warnings += self._versions.warnings + self._result_warnings
+        warnings += self._result_warnings
         warnings += self._spans.warnings(self._topics()) + self._unreadable.warnings()
         notes = self._sealing.notes + self._bytes_notes
         progress = search_pb.SearchProgress(

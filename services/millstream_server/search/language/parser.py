@@ -241,13 +241,6 @@ def required_terms(text: str) -> list[tuple[str, Term]]:
     return parser.alternatives[0] if len(parser.alternatives) == 1 else []
 
 
-def spelled_terms(text: str) -> tuple[Term | None, dict[int, str]]:
-    """Return a query, and the text of each term between its operators by the term's ``id``. Raises
-    QueryError."""
-    parser = _Parser(text, extractions_in(text))
-    return parser.parse(), parser.term_texts
-
-
 def with_condition(text: str, condition: str) -> str:
     """Return the query for the lines that match both a query and a condition without OR. Raises
     QueryError, also if the result exceeds a limit."""
@@ -318,8 +311,6 @@ class _Parser:
         self.hints: list[foreign_syntax.Hint] = []
         #: For each side of the outermost OR, its terms with their texts.
         self.alternatives: list[list[tuple[str, Term]]] = []
-        #: The text of each term between the operators, by the term's ``id``.
-        self.term_texts: dict[int, str] = {}
         #: A record must be in all of these positions, which are not part of the returned term.
         self.positions: list[Positions] = []
         #: The start and the end of the texts that name them, and a text that can replace each.
@@ -476,9 +467,7 @@ class _Parser:
                 self._last_position_at, self._at = found.span()
                 return _OnlyPositions(self._positions(found))
             self._note_own_field(found[1])
-        term = self._term()
-        self.term_texts[id(term)] = text[start : self._at]
-        return term
+        return self._term()
 
     def _note_own_field(self, name: str) -> None:
         """Note the quoted form of the next term. A list cannot have a quoted name."""

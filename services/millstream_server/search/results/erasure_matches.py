@@ -4,8 +4,10 @@ An erasure scans each partition on its leader, so `erasure/broker` merges these 
 """
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
 from millstream_server.logs.fields.split_lines import split_ids_in
+from millstream_server.schemas.decoding.records import decode_record
+from millstream_server.schemas.decoding.versions.resolver import FieldResolver
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.collectors import LineCollector
@@ -35,14 +37,31 @@ class ErasureMatchCollector(LineCollector):
         """Add records that the erasure removes or reports. Those that their stored fields decide
         match with every reach."""
         is_decided = self._query.decide(rows.stored_table(fields_named_by(self._query))).certain
+        resolver = rows.context.schemas.resolver
+        renames = resolver.without_defaults if resolver and resolver.has_met_defaults else None
         for index in rows.one_by_one():
             _, _, _, _, headers = rows.record(index)
-            if not split_ids_in(headers):
+            if not split_ids_in(headers) and not (
+                renames and self._needs_default(rows, index, renames)
+            ):
                 runs = self._runs if is_decided.item(index) else self._runs_for(rows.line(index))
                 self._add_match(rows, index, runs)
             if self.is_full or rows.context.is_late():
                 return rows.count_through(index)
         return len(rows)
+
+    def _needs_default(self, rows: SelectedRows, index: int, renames: FieldResolver) -> bool:
+        """True if a record matches only by a default, which is no data of its own."""
+        _, _, key, value, headers = rows.stored_record(index)
+        topic, parsers = rows.context.topic, rows.context.parsers
+        decoded = decode_record(key, value, headers, rows.context.schemas, renames)
+        if decoded is None:
+            return False
+        texts = decoded.key.text or key, decoded.value.text or value
+        line = DecodedLine(topic, *texts, headers, parsers, rows.is_decoded(index))
+        line.original = ParsedLine(topic, key, value, headers, parsers)
+        is_erased = self._query.erases(rows.line(index))
+        return not (self._query.erases(line) if is_erased else self._query.matches(line))
 
     def _runs_for(self, line: ParsedLine) -> list[pb.MatchedRun]:
         if self._query.erases(line):

@@ -1,13 +1,11 @@
 """The parts of a scan's request and response that all kinds of result share. No I/O."""
 
-from collections.abc import Iterable
 from typing import Literal, NamedTuple
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.version import PARSER_VERSION
 from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ParserSet
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.terms.mentions import Mentions
 
 #: The value of ``SearchSpanResponse.scan_version``. A broker of 0.7.0 compares it with its own.
@@ -64,13 +62,3 @@ def report_undecodable(response: pb.SearchSpanResponse, offset: int, reason: str
     """Note in a response that a batch can never be searched."""
     response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
     response.message = f"the batch at offset {offset} cannot be decoded: {reason}"
-
-
-def schemas_in(reported: Iterable[pb.UsedSchema]) -> set[SchemaUse]:
-    """Return the schemas that a response reports."""
-    return {(each.id, each.is_key) for each in reported}
-
-
-def used_schemas(uses: Iterable[SchemaUse]) -> list[pb.UsedSchema]:
-    """Return the form in which a response reports schemas."""
-    return [pb.UsedSchema(id=schema_id, is_key=is_key) for schema_id, is_key in sorted(uses)]

@@ -27,7 +27,6 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.messages import ScanFilter
@@ -115,11 +114,6 @@ class RecordBlock(ABC):
         """The rows whose key or value names a schema, but keeps its bytes because it cannot be
         decoded. None stands for no row."""
         return None
-
-    @property
-    def used_schemas(self) -> Collection[SchemaUse]:
-        """The schemas that this block has applied. A manifest lists those of sealed text."""
-        return ()
 
     @property
     def original_bytes(self) -> Sequence[pa.Array]:

@@ -15,7 +15,6 @@ from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.language.parser import QueryError
 from millstream_server.search.scan.chunk_rest import ChunkRest
 from millstream_server.search.scan.collectors import (
@@ -33,7 +32,6 @@ from millstream_server.search.scan.messages import (
     report_undecodable,
     searched_times,
     unreturned_times,
-    used_schemas,
 )
 from millstream_server.search.scan.probes import Probes
 from millstream_server.search.scan.row_counts import GroupCollector
@@ -130,7 +128,6 @@ class _ChunkScan:
         self._unreadable = UnreadableRows(
             self._offsets, self._times_ms, filter_of(request), source.schemas
         )
-        self._used_schemas: set[SchemaUse] = set()
         self._probes = Probes(request, searched_times(request), self._deadline.has_passed)
         self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
         # True if the search should see the hits before another large block is read.
@@ -154,7 +151,6 @@ class _ChunkScan:
             omitted.size_bytes = min(round(share * size_bytes), response.searched_bytes)
         self._report_deep_line()
         self._unreadable.write(response)
-        response.used_schemas.extend(used_schemas(self._used_schemas))
         collector.write(response)
         if response.HasField("omitted") and not response.hits:
             response.searched_bytes -= response.omitted.size_bytes
@@ -286,12 +282,11 @@ class _ChunkScan:
 
     def _rows_of(self, step: SourceStep) -> SelectedRows | None:
         """Return the rows of a step that are in the chunk and the time range, if there are any.
-        Their schemas, and the rows that cannot be decoded, are noted for the response."""
+        The rows that cannot be decoded are noted for the response."""
         if not self._kind.is_standing:  # Each standing query counts them in its own buckets.
             self._unreadable.add(step)
         if step.block is None:
             return None
-        self._used_schemas.update(step.block.used_schemas)
         rows = step.rows_in(self._offsets, self._times_ms)
         return SelectedRows(step.block, rows, self._context) if len(rows) else None
 

@@ -46,6 +46,11 @@ class HasSecret:
             self._rule = MaskRule(keyword, detectors=(text,))
         check_rule(self._rule)
 
+    @property
+    def field_names(self) -> tuple[str, ...]:
+        """The names whose values are secrets, at any depth."""
+        return self._rule.fields
+
     def mask_for(self, parsers: ParserSet) -> "RecordMask":
         """Return the compiled mask for a topic."""
         # Loading the engine would delay the start of every broker.

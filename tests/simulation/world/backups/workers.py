@@ -40,12 +40,10 @@ class SimSearchWorkers(Workers):
 
     def _scan(self, task: pb.ScanTask, schemas: Schemas) -> pb.ScanResult:
         from millstream_server.search.scan.batches.source import BatchSource
+        from millstream_server.search.scan.resolved_fields import resolving
         from millstream_server.search.scan.scan import scan
         from millstream_server.search.scan.sealed.scanner import SealedScanner
-        from millstream_server.search.schema_versions.comparison import compare_versions
 
-        if task.compared_schema_ids:
-            return compare_versions(task.compared_schema_ids, schemas)
         if not task.HasField("segment"):
             return SealedScanner(self._files).scan(task, lambda: False, schemas)
         segment = task.segment
@@ -53,6 +51,9 @@ class SimSearchWorkers(Workers):
             with closing(self._files.open(os.fsdecode(segment.path), read_only=True)) as file:
                 data = file.read(segment.position, segment.size_bytes)
         source = BatchSource(
-            data, log_append_time=segment.log_append_time, aborted=(), schemas=schemas
+            data,
+            log_append_time=segment.log_append_time,
+            aborted=(),
+            schemas=resolving(schemas, task.request),
         )
         return pb.ScanResult(response=scan(source, task.request, lambda: False))

@@ -19,7 +19,6 @@ from millstream_server.logs.parsers.matching.parser_set import NO_PARSERS, ONLY_
 from millstream_server.schemas.decoding import columns
 from millstream_server.schemas.decoding.columns import DecodedColumns
 from millstream_server.search.results.unreadable import UnreadableTally
-from millstream_server.search.scan.messages import schemas_in
 from tests.fakes.all_tiers import logs_in_all_tiers
 from tests.fakes.event_batches import without_notes
 from tests.fakes.events import FORMATS, Events, order, text_of
@@ -229,37 +228,6 @@ async def erased(log, query, *, anywhere=False, parsers=NO_PARSERS):
         for run in response.erasure_matches.matched:
             offsets.update(range(run.start_offset, run.end_offset))
     return offsets, unreadable.count
-
-
-@pytest.mark.parametrize("is_imported_later", [False, True])
-async def test_scans_report_the_schemas_of_records_that_do_not_match(tmp_path, is_imported_later):
-    events = Events()
-    avro, protobuf, _unused = map(events.orders, FORMATS)
-    number = events.add("AVRO", "long")
-    contents = [(None, avro(order(offset)), []) for offset in range(300)]
-    value, header = protobuf.with_guid(order(80))
-    contents[80] = number(4711), value, [(VALUE_SCHEMA_HEADER, header)]
-    registry = events.registry
-    if is_imported_later:
-        events.registry = Events().registry
-    logs = list(logs_in_all_tiers(tmp_path, contents, events))
-    events.registry = registry
-    for log, _ in product(logs, ["uncached", "cached"]):
-        log.may_need_refresh = is_imported_later
-        used, pending = set(), [pb.RemainingSpan(end_offset=log.end)]
-        while pending:
-            span = pending.pop()
-            request = pb.SearchSpanRequest(
-                start_offset=span.start_offset,
-                end_offset=span.end_offset,
-                query="email=nobody",
-                hits={},
-                hits_max=1,
-            )
-            response = await log.search_chunk(None, request)
-            pending += response.remaining
-            used |= schemas_in(response.used_schemas)
-        assert used == {(avro.id, False), (protobuf.id, False), (number.id, True)}
 
 
 @pytest.mark.parametrize("is_imported_later", [False, True])

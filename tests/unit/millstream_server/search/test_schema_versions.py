@@ -1,297 +1,318 @@
-"""A search warns when it names a field that differs between the versions of a schema."""
-
-import re
+"""A field is the same field in all versions of its schema, for searches, erasures and policies."""
 
 import pytest
 
-from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.schema_record_pb2 import ChangeSchemas
-from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
+from millstream.v1.policy_service_pb2 import Policy
+from millstream_metadata.image import Image
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
+from millstream_server.logs.masking.rule import MaskRule
+from millstream_server.policies.rewriting.appends import rewrite_appends
+from millstream_server.policies.rewriting.messages import PolicyRule, TopicRules
+from millstream_server.policies.unconfirmed import follows_renames
 from millstream_server.schemas.decoding.registry import KnownSchemas
+from millstream_server.schemas.decoding.versions import histories
 from millstream_server.search import tasks
-from millstream_server.search.language.parser import parse_query
-from millstream_server.search.logql.calls.label_uses import LabelUses
-from millstream_server.search.logql.syntax.parser import parse as parse_logql
-from millstream_server.search.logql.syntax.selections import selections_in
-from millstream_server.search.schema_versions.advice import FieldUses
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
-from tests.fakes.events import Events, text_of
-from tests.fakes.schema_sources import field, record
+from millstream_server.search.scan.resolved_fields import resolving
+from tests.fakes.all_tiers import logs_in_all_tiers
+from tests.fakes.events import Events
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.schema_sources import field, logical, record
+from tests.fakes.stored_batches import framed, records_in, stored_batch
 
-OLD = record("E", field("amount", "int"), field("mail", "string"))
-NEW = record(
-    "E",
-    field("total", "long", aliases=["amount"]),
-    field("email", "string", aliases=["mail"]),
-    field("cur", ["string", "null"], default="USD"),
-    field("note", ["null", "string"], default=None),
-    field("tags", {"type": "array", "items": "string"}, default=[]),
-    field("fee", "int", default=0),
-)
-#: Records as a search reads them, and as a reader with the new schema does.
-STORED = [
-    {"amount": 10, "mail": "ann"},
-    {"amount": 1, "mail": "bob"},
-    {"total": 5, "email": "ann", "cur": "USD", "fee": 0},
-    {"total": 7, "email": "bob", "cur": "EUR", "fee": 2},
-    {"total": 2, "email": "", "cur": None, "fee": 0},
-]
-RESOLVED = [
-    {"total": 10, "email": "ann", "cur": "USD", "fee": 0},
-    {"total": 1, "email": "bob", "cur": "USD", "fee": 0},
-    *STORED[2:],
-]
+SUBJECT = "logs-value"
+COPIES = 60
 
 
-class Subject:
-    """The versions of one subject, and a worker in this process."""
-
-    def __init__(self, kind, *schemas, name="evo-value"):
-        events = Events()
-        versions = [{"id": events.add(kind, schema).id} for schema in schemas]
-        change = ChangeSchemas(revision=99, subjects=[{"name": name, "versions": versions}])
-        self._registry = events.registry.changed(change)
-        for schema in self._registry.schemas.values():
-            schema.first_subject = name
-        self._checks = SchemaVersionChecks(self._run)
-        #: The schemas that scans have reported.
-        self.used = set()
-        self.task_count = 0
-        self.error = None
-
-    async def _run(self, task):
-        self.task_count += 1
-        if self.error:
-            raise self.error
-        task.schema_registry = self._registry.encoded
-        return tasks.run_task(task)
-
-    async def warnings(self, *uses, topic="evo", is_strict=False, **options):
-        check = self._checks.strict_warnings if is_strict else self._checks.warnings
-        return await check(self._registry, {topic: self.used}, FieldUses(*uses, **options))
-
-    async def in_logql(self, text):
-        [selection] = selections_in(parse_logql(text))
-        return await self._checks.warnings(self._registry, {"evo": ()}, LabelUses(selection))
-
-    def keep_only(self, *ids, name="evo-value"):
-        """Delete the other versions permanently."""
-        subjects = [{"name": name, "versions": [{"id": each} for each in ids]}]
-        self._registry = self._registry.changed(ChangeSchemas(revision=100, subjects=subjects))
-
-    async def covering(self, query):
-        """Return the query that the only warning suggests, which causes no warning itself."""
-        [warning] = await self.warnings(query)
-        suggested = re.search("write `(.*)`", warning)[1]
-        assert await self.warnings(suggested) == []
-        return suggested
+def versions(events, kind, *schemas):
+    """Register schemas whose ids fall, as they may after a restart."""
+    return [events.add(kind, each, 900 - at, subject=SUBJECT) for at, each in enumerate(schemas)]
 
 
-@pytest.fixture(autouse=True)
-def _new_worker(monkeypatch):
-    monkeypatch.setattr(tasks, "_KNOWN_SCHEMAS", KnownSchemas())
-
-
-def matches(query, values):
-    term = parse_query(query)
-    return [term.matches(ParsedLine("", None, text_of(one), (), is_event=True)) for one in values]
-
-
-@pytest.mark.parametrize(
-    "query",
-    [
-        *("email=ann", "email!=ann", "NOT email=ann", '"email" = "ann"', "email in (ann, bob)"),
-        *("email=*", "email~^a", "total>4", "NOT total>4", "email===ann"),
-        *("cur=USD", "cur!=USD", "NOT cur=usd", "cur in (USD, EUR)", "fee=0", "fee<1"),
-    ],
-)
-async def test_the_suggested_query_matches_the_records_that_a_new_reader_would(query):
-    suggested = await Subject("AVRO", OLD, NEW).covering(query)
-    assert matches(suggested, STORED) == matches(query, RESOLVED) != matches(query, STORED)
-
-
-@pytest.mark.parametrize(
-    "query",
-    [
-        *("cur=EUR", "cur!=EUR", "fee>0", "note=x", "note=null", "tags=a", "other=1", "ann"),
-        *("mail=ann OR x=1 OR email=ann", "NOT (email=ann OR mail=ann)", "@offset=3", "NOT cur=*"),
-    ],
-)
-async def test_a_query_that_reads_all_versions_correctly_gets_no_warning(query):
-    assert await Subject("AVRO", OLD, NEW).warnings(query) == []
-
-
-@pytest.mark.parametrize(
-    "query",
-    [
-        *("mail=ann", "email=ann mail=ann", "email=ann OR mail=bob", "email!=ann OR mail!=ann"),
-        *('{"email": "ann"}', "@partition=0 x (y OR email=ann)", "@written.email=ann"),
-    ],
-)
-async def test_a_query_that_covers_only_some_versions_gets_a_warning(query):
-    assert await Subject("AVRO", OLD, NEW).warnings(query)
-
-
-async def test_groups_and_statistics_are_referred_to_both_names_or_to_sql():
-    subject = Subject("AVRO", OLD, NEW)
-    assert await subject.warnings("", [], ["sum(total)"]) == [
-        "Some schema versions of `evo` have the field `total` under the name `amount`. "
-        "`sum(total)` omits their records. Also compute `sum(amount)`, or use the topic's own "
-        "table in `millstream sql`, which resolves the versions."
-    ]
-    by_email, by_currency, average = await subject.warnings("", ["email", "cur"], ["avg(fee)"])
-    assert "Name `email` and `mail`, or use the topic's own table" in by_email
-    assert "lack the field `cur`, and a search does not apply its default `USD`" in by_currency
-    assert "`avg(fee)` omits their records" in average
-    complete = ["sum(total)", "sum(amount)", "sum(fee)"]
-    assert await subject.warnings("", ["email", "mail", "note"], complete) == []
-
-
-async def test_renamed_fields_are_found_in_arrays_maps_and_unions_across_three_versions():
-    def version(outer, inner, *added, **aliases):
-        item = record("Item", field(inner, "string", aliases=aliases.get("of_inner", [])), *added)
-        return record(
-            "E",
-            field(outer, {"type": "array", "items": item}, aliases=aliases.get("of_outer", [])),
-            field("by", {"type": "map", "values": "Item"}),
-            field("one", ["null", "int", "Item"]),
-        )
-
-    subject = Subject(
+def orders(events):
+    """Return an order of version 1, and two of version 2."""
+    old, new = versions(
+        events,
         "AVRO",
-        version("o", "a"),
-        version("o", "b", of_inner=["a"]),
-        version("items", "c", field("n", "int", default=1), of_inner=["b"], of_outer=["o"]),
+        record(
+            "Order", field("amount", "long"), field("buyer", record("B", field("mail", "string")))
+        ),
+        record(
+            "Order",
+            field("total", "long", aliases=["amount"]),
+            field(
+                "client", record("B", field("email", "string", aliases=["mail"])), aliases=["buyer"]
+            ),
+            field("currency", "string", default="EUR"),
+            field("coupon", ["null", "string"], default=None),
+        ),
     )
-    assert await subject.covering("items.c=x") == "(items.c=x OR o.b=x OR o.a=x)"
-    assert await subject.covering("by.k.c=x") == "(by.k.c=x OR by.k.b=x OR by.k.a=x)"
-    assert await subject.covering("one.a=x") == "(one.a=x OR one.c=x OR one.b=x)"
-    values = [{"one": {"a": "x"}}, {"one": {"n": 1}}, {"one": {"n": 2}}, {"one": None}]
-    assert matches(await subject.covering("one.n=1"), values) == [True, True, False, False]
+    return [
+        old({"amount": 100, "buyer": {"mail": "ann"}}),
+        new({"total": 20, "client": {"email": "ann"}, "currency": "EUR", "coupon": None}),
+        new({"total": 3, "client": {"email": "bob"}, "currency": "USD", "coupon": "x"}),
+    ]
 
 
-async def test_protobuf_fields_are_matched_by_number_and_added_ones_have_a_zero():
-    def version(fields, of_item):
-        return f'syntax = "proto3"; message P {{ int32 id = 1; Item item = 9; {fields} }} ' + (
-            f"message Item {{ {of_item} }}"
+def tiers_of(folder, values, events):
+    """Each value fills several row groups of its own."""
+    contents = [(None, value, []) for value in values for _ in range(COPIES)]
+    return logs_in_all_tiers(folder, contents, events)
+
+
+def indexes_of(offsets):
+    found = sorted({offset // COPIES for offset in offsets})
+    assert len(offsets) == COPIES * len(found)
+    return found
+
+
+async def check_queries(folder, values, events, expected):
+    for log in tiers_of(folder, values, events):
+        found = {}
+        for query in expected:
+            hits = (await log.search(query, limit=1000)).hits
+            found[query] = indexes_of([hit.record.offset for hit in hits])
+        assert found == expected, type(log).__name__
+
+
+async def test_a_name_stands_for_all_names_of_its_field_and_an_absent_one_has_its_default(tmp_path):
+    events = Events()
+    expected = {
+        "total>10": [0, 1],
+        "amount<50": [1, 2],
+        "NOT total=100": [1, 2],
+        "client.email=ann": [0, 1],
+        "buyer.mail=bob": [2],
+        "buyer.email=ann client.mail=ann": [0, 1],
+        '"email": "ann"': [0, 1],
+        "secret_field=<email>": [0, 1, 2],
+        "currency=EUR": [0, 1],
+        "currency!=EUR": [2],
+        "coupon=null": [0, 1],
+        "coupon=*": [2],
+        "EUR": [1],
+    }
+    await check_queries(tmp_path, orders(events), events, expected)
+
+
+async def test_groups_statistics_and_columns_cover_all_versions_but_a_hit_is_as_written(tmp_path):
+    events = Events()
+    for log in tiers_of(tmp_path, orders(events), events):
+        found = await log.search("", count={"fields": ["currency"], "statistics": ["sum(total)"]})
+        sums = {each.values[0]: each.statistics[0].value / COPIES for each in found.counts}
+        assert (sums, found.progress.warnings) == ({"EUR": 120, "USD": 3}, [])
+        [hit] = (await log.search("", fields=["total", "currency"], limit=1)).hits
+        assert dict(hit.fields) == {"total": "100", "currency": "EUR"}
+        assert hit.decoded_value.text == '{"amount":100,"buyer":{"mail":"ann"}}'
+
+
+async def test_a_reused_name_stands_for_the_later_field_and_a_chain_of_names_for_one(tmp_path):
+    events = Events()
+    first, second, third = versions(
+        events,
+        "AVRO",
+        record("R", field("a", "long"), field("x", "long")),
+        record("R", field("b", "long", aliases=["a"]), field("y", "long", aliases=["x"])),
+        record(
+            "R",
+            field("b", "long"),
+            field("a", "long", default=9),
+            field("z", "long", aliases=["y"]),
+        ),
+    )
+    values = [first({"a": 1, "x": 5}), second({"b": 1, "y": 5}), third({"b": 1, "a": 2, "z": 5})]
+    expected = {"a=1": [0], "a=9": [1], "b=1": [1, 2], "x=5": [0, 1, 2], "z=5": [0, 1, 2]}
+    await check_queries(tmp_path, values, events, expected)
+
+
+async def test_fields_are_resolved_in_arrays_maps_unions_and_defaults(tmp_path):
+    def version(name, *added, **aliases):
+        def part(type_name):
+            return record(type_name, field(name, "long", **aliases))
+
+        return record(
+            "R",
+            field("items", {"type": "array", "items": part("Item")}),
+            field("by", {"type": "map", "values": part("Entry")}),
+            field("paid", ["string", part("Card"), record("Cash", field("coins", "long"))]),
+            *added,
         )
 
-    added = "int64 total = 2; int32 extra = 3; string email = 4; optional int32 rare = 5;"
-    subject = Subject("PROTOBUF", version("int32 amount = 2;", ""), version(added, "int32 id = 1;"))
-    assert await subject.covering("total=7") == "(total=7 OR amount=7)"
-    assert await subject.covering("extra=0") == "(extra=0 OR NOT (extra=* OR extra=null))"
-    assert await subject.warnings("item.id=0")
-    assert await subject.warnings("id=0 extra=3 email=ann rare=0", [], ["sum(extra)"]) == []
-
-
-async def test_a_json_schema_default_and_a_renamed_member_of_a_key_cause_warnings():
-    added = {"type": "object", "properties": {"paid": {"type": "boolean", "default": True}}}
-    assert await Subject("JSON", {"type": "object"}, added).covering("paid=true")
-    tasks._KNOWN_SCHEMAS = KnownSchemas()
-    keys = Subject("AVRO", OLD, NEW, name="evo-key")
-    assert await keys.covering("@key.email=ann") == "(@key.email=ann OR @key.mail=ann)"
-    assert await keys.warnings("email=ann") == []
-
-
-async def test_the_warnings_of_an_erasure_do_not_repeat_its_values():
-    subject = Subject("AVRO", OLD, NEW)
-    warnings = await subject.warnings("email=ann OR email in (bob, eve)", hides_values=True)
-    assert [text.partition("write ")[2] for text in warnings] == [
-        "`(email=VALUE OR mail=VALUE)`",
-        "`(email in (VALUES) OR mail in (VALUES))`",
+    events = Events()
+    price = field("price", logical("bytes", "decimal", precision=30, scale=2), default="\u0007Æ")
+    day = field("day", logical("int", "date"), default=1)
+    extra = field("extra", "Item", default={"new": 4})
+    old, _ = versions(
+        events, "AVRO", version("old"), version("new", price, day, extra, aliases=["old"])
+    )
+    values = [
+        old({"items": [{"old": 1}, {"old": 2}], "by": {"a.b": {"old": 3}}, "paid": {"old": 5}}),
+        old({"items": [], "by": {}, "paid": {"coins": 5}}),
     ]
-    assert not re.search("ann|bob|eve", " ".join(warnings))
+    expected = {"items.new=2": [0], "by.a.b.new=3": [0], "paid.new=5": [0]}
+    expected |= {query: [0, 1] for query in ("price=19.90", "day=1970-01-02", "extra.old=4")}
+    await check_queries(tmp_path, values, events, expected)
 
 
-async def test_versions_are_compared_once_and_only_for_a_field_of_a_topic_with_several():
-    single, evolved = Subject("AVRO", OLD), Subject("AVRO", OLD, NEW)
-    await single.warnings("mail=ann")
-    await evolved.warnings("mail=ann", topic="other")
-    await evolved.warnings("ann")
-    assert single.task_count == evolved.task_count == 0
-    assert await evolved.warnings("mail=ann") != await evolved.warnings("total=1")
-    assert evolved.task_count == 1
+async def test_a_default_applies_only_to_its_own_branch_of_a_schema_that_is_a_union(tmp_path):
+    events = Events()
+    created, deleted = (record(name, field("id", "long")) for name in ("Created", "Deleted"))
+    newer = record("Created", field("id", "long"), field("source", "string", default="web"))
+    old, _ = versions(events, "AVRO", [created, deleted], [deleted, newer])
+    values = [old({name: {"id": 1}}) for name in ("Created", "Deleted")]
+    await check_queries(tmp_path, values, events, {"source=web": [0]})
 
 
-async def test_a_failed_comparison_warns_in_a_search_and_fails_an_erasure():
-    subject = Subject("AVRO", OLD, NEW)
-    subject.error = ServiceError(Reason.UNAVAILABLE, "the worker exited")
-    [warning] = await subject.warnings("email=ann")
-    assert re.search("could not be compared, .*: the worker exited$", warning)
-    with pytest.raises(ServiceError):
-        await subject.warnings("email=ann", is_strict=True)
+async def test_protobuf_fields_are_matched_by_number_and_added_ones_have_a_zero(tmp_path):
+    def version(fields, of_item):
+        return f'syntax = "proto3"; message Order {{ {fields} }} message Item {{ {of_item} }}'
+
+    events = Events()
+    old, new = versions(
+        events,
+        "PROTOBUF",
+        version("int64 amount = 1; repeated Item items = 2;", "string sku = 1;"),
+        version(
+            "int64 total = 1; repeated Item items = 2; bool gift = 3; optional int32 tip = 4;",
+            "string code = 1;",
+        ),
+    )
+    values = [old({"amount": 5, "items": [{"sku": "pen"}]}), new({"total": 5, "gift": True})]
+    expected = {"total=5": [0, 1], "amount=5": [0, 1], "items.code=pen": [0], "gift=false": [0]}
+    await check_queries(tmp_path, values, events, expected | {"tip=0": []})
 
 
-@pytest.mark.parametrize("used_id", [1, 2])
-async def test_a_subject_with_another_name_counts_once_a_record_has_one_of_its_versions(used_id):
-    subject = Subject("AVRO", OLD, NEW, name="com.shop.E")
-    assert await subject.warnings("email=ann @key.email=ann") == []
-    subject.used = {(used_id, False)}
-    assert await subject.covering("email=ann") == "(email=ann OR mail=ann)"
-    assert await subject.warnings("@key.email=ann") == []
-    subject.used = {(used_id, True)}
-    assert await subject.covering("@key.email=ann") == "(@key.email=ann OR @key.mail=ann)"
-    assert await subject.warnings("email=ann") == []
+async def test_a_json_schema_gives_its_default_to_every_record_that_omits_the_field(tmp_path):
+    events = Events()
+    properties = {"id": {"type": "integer"}}
+    with_default = properties | {"tier": {"type": "string", "default": "free"}}
+    old, new = versions(events, "JSON", {"properties": properties}, {"properties": with_default})
+    values = [old({"id": 1}), old({"tier": "gold"}), new({"id": 2}), new({"tier": "gold"})]
+    await check_queries(tmp_path, values, events, {"tier=free": [0, 2], "tier=gold": [1, 3]})
 
 
-@pytest.mark.parametrize("kept", [(), (1,), (2,)])
-async def test_a_permanently_deleted_version_counts_only_while_records_have_it(kept):
-    subject = Subject("AVRO", OLD, NEW)
-    subject.keep_only(*kept)
-    subject.used = {(each, False) for each in kept}
-    assert await subject.warnings("email=ann cur=USD") == []
-    subject.used = {(2 if kept == (1,) else 1, False)}
-    assert await subject.covering("email=ann") == "(email=ann OR mail=ann)"
-    assert await subject.covering("cur=USD")
-
-
-async def test_schemas_without_a_common_subject_are_compared_if_one_topic_has_both():
-    subject = Subject("AVRO", OLD, NEW, name="")
-    subject.keep_only(name="")
-    subject.used = {(1, False), (2, False)}
-    assert await subject.covering("email=ann") == "(email=ann OR mail=ann)"
-
-
-async def test_a_topic_with_a_subject_ignores_the_other_subjects_of_its_schema():
-    subject = Subject("AVRO", OLD, NEW, name="other-value")
-    subject.keep_only(1)
-    subject.used = {(1, False)}
-    assert await subject.warnings("mail=ann") == []
+async def test_a_withdrawn_version_gives_no_default(tmp_path):
+    events = Events()
+    values = orders(events)
+    events.registry.subjects[SUBJECT].versions[1].deleted = True
+    await check_queries(tmp_path, values, events, {"currency=EUR": [1], "total=100": [0]})
 
 
 @pytest.mark.parametrize(
-    ("query", "advice"),
+    ("query", "expected"),
     [
-        ('{a="b"} | json | email="ann"', "label `email`. Also read `mail`,"),
-        ('{a="b"} | json | mail_extracted="ann"', "label `mail_extracted`. Also read `email`,"),
-        ('{a="b"} | json who="email"', "label `who`. Also read `mail`,"),
-        ('{a="b"} | json | line_format "{{.email}}"', "Also read `mail`,"),
-        ('{a="b"} | json | cur="USD" and x="1"', "its default `USD`"),
-        ('{a="b"} | json | x="1" or fee < 1', "its default `0`"),
-        ('sum by (email) (rate({a="b"} | json [1m]))', "Also read `mail`,"),
-        ('sum by (cur) (rate({a="b"} | json [1m]))', "its default `USD`"),
-        ('sum_over_time({a="b"} | json | unwrap total [1m])', "Also read `amount`,"),
-        ('{a="b"} | json', None),
-        ('{a="b"} |= "email" | logfmt | email="ann"', None),
-        ('{a="b"} | json | email="ann" or mail="ann"', None),
-        ('{a="b"} | json a="email", b="mail"', None),
-        ('{a="b"} | json | email_verified="true" | cur="EUR" | fee > 0', None),
-        ('{a="b"} | json | cur="USD" or x="1" or cur=""', None),
-        ('{a="b"} | json | label_format cur=`{{or .cur "USD"}}` | cur="USD"', None),
+        ("client.email=ann", [0, 1]),
+        ("amount=3", [2]),
+        ("currency=EUR", [1]),
+        ("total>10 NOT currency=EUR", []),
+        ("total>10 NOT currency=USD", [0, 1]),
+        ("EUR OR currency=USD", [1, 2]),
     ],
 )
-async def test_logql_warns_of_the_labels_that_some_versions_lack(query, advice):
-    warnings = await Subject("AVRO", OLD, NEW).in_logql(query)
-    assert [advice in text for text in warnings] == [True] * bool(advice)
+async def test_an_erasure_follows_renames_but_matches_no_default(tmp_path, query, expected):
+    events = Events()
+    for log in tiers_of(tmp_path, orders(events), events):
+        offsets, pending = [], [pb.RemainingSpan(end_offset=log.end)]
+        while pending:
+            span = pending.pop()
+            request = pb.SearchSpanRequest(
+                topic="logs",
+                start_offset=span.start_offset,
+                end_offset=span.end_offset,
+                erasure={"query": query},
+                erasure_matches={},
+            )
+            response = await log.search_chunk(None, request)
+            pending += response.remaining
+            assert not response.erasure_matches.further
+            for run in response.erasure_matches.matched:
+                offsets += range(run.start_offset, run.end_offset)
+        assert indexes_of(offsets) == expected, type(log).__name__
 
 
-async def test_logql_finds_the_labels_of_nested_fields_and_of_a_renamed_map():
-    def version(inner, by, *aliases):
-        user = record("U", field(inner, "string", aliases=aliases[:1]))
-        tags = {"type": "map", "values": "string"}
-        return record("E", field("user", user), field(by, tags, aliases=aliases[1:]))
+def test_a_cached_block_serves_only_the_queries_that_need_the_same_fields(monkeypatch, tmp_path):
+    monkeypatch.setattr(tasks, "_KNOWN_SCHEMAS", KnownSchemas())
+    events = Events()
+    old, *_ = orders(events)
+    data = framed(stored_batch([(offset, NOW_MS, None, old, []) for offset in range(COPIES)]))
+    (path := tmp_path / "segment").write_bytes(data)
 
-    subject = Subject("AVRO", version("mail", "tags"), version("email", "marks", "mail", "tags"))
-    of_user, of_map = await subject.in_logql('{a="b"} | json | user_email="a" | marks_k="b"')
-    assert "Also read `user_mail`," in of_user
-    assert "Also read `tags_k`," in of_map
+    def count(query):
+        request = {"topic": "logs", "end_offset": COPIES, "query": query, "hits_max": COPIES}
+        task = pb.ScanTask(
+            request=request | {"bytes_max": 1 << 20},
+            segment={"path": bytes(path), "size_bytes": len(data)},
+            schema_registry=events.registry.encoded,
+        )
+        return len(tasks.run_task(task).response.hits)
+
+    queries = ["amount=100", "total=100", "currency=EUR", "EUR"]
+    assert list(map(count, queries)) == [COPIES, COPIES, COPIES, 0]
+    later = record("Order", field("total", "long"), field("currency", "string", default="USD"))
+    assert count("currency=EUR") == COPIES
+    events.add("AVRO", later, subject=SUBJECT)
+    assert (count("currency=EUR"), count("currency=USD")) == (0, COPIES)
+
+
+def test_only_the_newest_of_many_versions_is_parsed_unless_a_field_was_renamed(monkeypatch):
+    events = Events()
+    schemas = (record("R", field(f"v{at}", "long", default=at)) for at in range(50))
+    first, *_, last = versions(events, "AVRO", *schemas)
+    parsed, outlines_of = [], histories.outlines_of
+    monkeypatch.setattr(
+        histories, "outlines_of", lambda each: parsed.append(each.id) or outlines_of(each)
+    )
+    for query, has_edits in ("a word", False), ("v0=0", False), ("v49=49", True):
+        schemas = resolving(events.schemas(), pb.SearchSpanRequest(topic="logs", query=query))
+        assert bool(schemas.edits_of([(first.id, False)])) == has_edits
+    assert set(parsed) == {first.id, last.id}
+
+
+def stored_values(events, values, rule):
+    batch = stored_batch([(row, NOW_MS, None, value, []) for row, value in enumerate(values)])
+    rules = TopicRules("logs", (rule,), is_log_topic=False)
+    [result] = rewrite_appends(rules, [[batch]], events.schemas())
+    stored = [batch] if result.batches is None else result.batches
+    return {row: value for row, _, _, value, _ in records_in(*stored)}
+
+
+@pytest.mark.parametrize(
+    ("where", "by_new_drop", "by_stored_drop", "masked"),
+    [
+        ("amount>10", [0, 1], [0], [0, 1]),
+        ("total>10", [0, 1], [1], [0, 1]),
+        ("NOT amount=20", [0, 2], [0, 2], [0, 1, 2]),
+        ("currency=EUR", [1], [1], [0, 1]),
+        ("NOT currency=EUR", [2], [2], [0, 2]),
+        ("NOT currency=USD", [0, 1], [0, 1], [0, 1]),
+        ("NOT total=*", [], [], [0]),
+    ],
+)
+def test_no_drop_matches_a_default_and_no_stored_policy_drops_more_or_masks_less(
+    where, by_new_drop, by_stored_drop, masked
+):
+    events = Events()
+    values = orders(events)
+    for is_new, dropped in (True, by_new_drop), (False, by_stored_drop):
+        kept = stored_values(events, values, PolicyRule("p", where, 0.0, follows_renames=is_new))
+        assert sorted({0, 1, 2} - kept.keys()) == dropped
+    mask = PolicyRule("p", where, 1.0, MaskRule("p", regexes=("ann|bob",)))
+    stored = stored_values(events, values, mask)
+    assert [row for row, value in stored.items() if b"MASKED" in value] == masked
+
+
+@pytest.mark.parametrize("name", ["mail", "EMAIL", "client.email", "buyer.email", "buyer"])
+def test_a_mask_hides_a_field_under_all_its_names(name):
+    events = Events()
+    mask = PolicyRule("p", "", 1.0, MaskRule("p", fields=(name,)))
+    stored = stored_values(events, orders(events), mask)
+    assert [b"MASKED" in each and b"ann" not in each for each in stored.values()] == [True] * 3
+
+
+def test_a_stored_drop_follows_renames_only_after_its_condition_is_written_again():
+    drop = Policy(name="p", topics=["a"], where="amount>1", drop={})
+    stored, image = PolicyRecord(policy=drop), Image(metadata_version=18)
+    assert follows_renames(drop, None, image)
+    assert not follows_renames(drop, None, Image(metadata_version=17))
+    assert not follows_renames(Policy(topics=["b"], where=drop.where, drop={}), stored, image)
+    assert follows_renames(Policy(where="total>1", drop={}), stored, image)

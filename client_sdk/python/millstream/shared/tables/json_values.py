@@ -35,18 +35,18 @@ _decode = json.JSONDecoder(parse_float=parse_fraction).decode
 
 
 @dataclass
-class _Place:
+class Place:
     """The values at one path."""
 
     kinds: set[type] = field(default_factory=set)
     numbers: shapes.Numbers = field(default_factory=shapes.Numbers)
     #: The shape of its strings.
     format: Scalar = shapes.TEXT
-    properties: dict[str, "_Place"] = field(default_factory=dict)
+    properties: dict[str, "Place"] = field(default_factory=dict)
     #: The elements of its arrays.
-    items: "_Place | None" = None
+    items: "Place | None" = None
     #: The values of its objects, if the schema declares them as maps.
-    values: "_Place | None" = None
+    values: "Place | None" = None
     default: Any = None
 
 
@@ -56,14 +56,12 @@ class JsonReader:
     type_name = "JSON"
 
     def __init__(self, text: str | None = None, dependencies: Mapping[str, str] = {}) -> None:
-        self._root = _Place()
+        self._root = Place()
         self._properties_left = _PROPERTIES_MAX
         self._has_schema = text is not None
         self._needs_objects = text is None
         if text is not None:
-            documents = {name: json.loads(one) for name, one in dependencies.items()}
-            schema = json.loads(text)
-            _Declaration(documents).add(self._root, schema, schema)
+            self._root = declared_place(text, dependencies)
             self._needs_objects = self._root.kinds == {dict}
         self.shape = _shape(self._root)
 
@@ -107,7 +105,7 @@ class JsonReader:
             (text_of(value) or "").encode()  # Half of a surrogate pair fails.
         return value
 
-    def _observe(self, place: _Place, values: list[Any], depth: int) -> None:
+    def _observe(self, place: Place, values: list[Any], depth: int) -> None:
         kinds = set(map(type, values)) - {type(None)}
         place.kinds |= kinds if depth < shapes.DEPTH_MAX else {object}
         place.numbers = widened(place.numbers, values, kinds)
@@ -117,7 +115,7 @@ class JsonReader:
             except BAD_VALUE:
                 place.format = shapes.TEXT
         elif place.kinds == {list}:
-            place.items = place.items or _Place()
+            place.items = place.items or Place()
             self._observe(place.items, [*chain.from_iterable(filter(None, values))], depth + 1)
         elif place.kinds == {dict} and place.values:
             items = chain.from_iterable(map(dict.values, filter(None, values)))
@@ -126,7 +124,7 @@ class JsonReader:
             self._observe_properties(place, filter(None, values), depth)
 
     def _observe_properties(
-        self, place: _Place, objects: Iterable[dict[str, Any]], depth: int
+        self, place: Place, objects: Iterable[dict[str, Any]], depth: int
     ) -> None:
         by_name: dict[str, list[Any]] = {}
         for one in objects:
@@ -136,10 +134,18 @@ class JsonReader:
         new = [name for name in by_name if name not in place.properties]
         kept = set(sorted(new, key=lambda name: -len(by_name[name]))[: self._properties_left])
         self._properties_left -= len(kept)
-        place.properties |= {name: _Place() for name in new if name in kept}
+        place.properties |= {name: Place() for name in new if name in kept}
         for name, values in by_name.items():
             if name in place.properties:
                 self._observe(place.properties[name], values, depth + 1)
+
+
+def declared_place(text: str, dependencies: Mapping[str, str]) -> Place:
+    """Return what a JSON Schema declares about its values."""
+    root, schema = Place(), json.loads(text)
+    documents = {name: json.loads(one) for name, one in dependencies.items()}
+    _Declaration(documents).add(root, schema, schema)
+    return root
 
 
 class _Declaration:
@@ -149,7 +155,7 @@ class _Declaration:
         self._documents = documents
         self._expansion = shapes.Expansion()
 
-    def add(self, place: _Place, schema: Any, document: Any) -> None:
+    def add(self, place: Place, schema: Any, document: Any) -> None:
         if not isinstance(schema, dict):
             return
         with self._expansion.of(schema, 1) as has_columns:
@@ -161,7 +167,7 @@ class _Declaration:
                 if isinstance(reference := schema.get("$ref"), str):
                     self.add(place, *self._resolve(reference, document))
 
-    def _add_own(self, place: _Place, schema: dict[str, Any], document: Any) -> None:
+    def _add_own(self, place: Place, schema: dict[str, Any], document: Any) -> None:
         names = schema.get("type", "object" if "properties" in schema else ())
         names = [names] if isinstance(names, str) else names
         place.kinds |= {_KINDS[name] for name in names if name in _KINDS}
@@ -170,14 +176,14 @@ class _Declaration:
             place.format = shapes.ENUM
         place.format = _FORMATS.get(str(schema.get("format")), place.format)
         for name, part in schema.get("properties", {}).items():
-            self.add(place.properties.setdefault(name, _Place()), part, document)
+            self.add(place.properties.setdefault(name, Place()), part, document)
         if isinstance(schema.get("items"), dict):
-            place.items = place.items or _Place()
+            place.items = place.items or Place()
             self.add(place.items, schema["items"], document)
         if place.properties:
             place.values = None
         elif isinstance(schema.get("additionalProperties"), dict):
-            place.values = place.values or _Place()
+            place.values = place.values or Place()
             self.add(place.values, schema["additionalProperties"], document)
         if type(default := schema.get("default")) in (bool, int, float, str) or default == []:
             with suppress(*BAD_VALUE, TypeError):
@@ -196,7 +202,7 @@ class _Declaration:
         return target, document
 
 
-def _shape(place: _Place) -> Shape:
+def _shape(place: Place) -> Shape:
     kinds = place.kinds
     if kinds == {dict} and place.values:
         return Map(shapes.TEXT, _shape(place.values))
@@ -212,14 +218,14 @@ def _shape(place: _Place) -> Shape:
     return shapes.BOOLEAN if kinds == {bool} else shapes.TEXT if kinds else shapes.NULL
 
 
-def _field(name: str, place: _Place) -> Field:
+def _field(name: str, place: Place) -> Field:
     shape = _shape(place)
     if place.default is None:
         return Field(name, shape)
     return Field(name, shape, default=(_array([place.default], shape, place), shape))
 
 
-def _array(values: list[Any], shape: Shape, place: _Place) -> Array:
+def _array(values: list[Any], shape: Shape, place: Place) -> Array:
     """Return observed values as an array. Raises BAD_VALUE."""
     if isinstance(shape, Struct):
         children, present = [], set(chain.from_iterable(filter(None, values)))
@@ -233,12 +239,12 @@ def _array(values: list[Any], shape: Shape, place: _Place) -> Array:
         return struct_of(children, shape, like=_outline(values, lambda _: 0))
     if isinstance(shape, List):
         items = [*chain.from_iterable(filter(None, values))]
-        array = _array(items, shape.item, place.items or _Place())
+        array = _array(items, shape.item, place.items or Place())
         return list_of(array, like=_outline(values, len))
     if isinstance(shape, Map):
         keys = pa.array([*chain.from_iterable(filter(None, values))], pa.string())
         items = [*chain.from_iterable(map(dict.values, filter(None, values)))]
-        array = _array(items, shape.item, place.values or _Place())
+        array = _array(items, shape.item, place.values or Place())
         return map_of(keys, array, like=_outline(values, len))
     if shape in (shapes.TEXT, shapes.MIXED):
         return pa.array(values if place.kinds == {str} else [*map(text_of, values)], pa.string())

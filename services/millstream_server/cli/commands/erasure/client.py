@@ -52,13 +52,12 @@ class ErasureClient:
             message = f"{address} stopped responding, and nothing was erased"
             raise TimedOutError(message, indeterminate=False) from None
 
-    def erase(self, plan: pb.ErasurePlan, *, anywhere: bool, ignore_schema_versions: bool) -> int:
+    def erase(self, plan: pb.ErasurePlan, *, anywhere: bool) -> int:
         """Begin the erasure of the last plan, and return its number."""
         request = pb.EraseRequest(
             plan_id=plan.plan_id,
             topics=sorted(plan.record_counts),
             anywhere=anywhere,
-            ignore_schema_versions=ignore_schema_versions,
         )
         return self._cluster.call(_ERASE, request, address=self._address).number
 

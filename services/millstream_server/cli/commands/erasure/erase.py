@@ -21,10 +21,6 @@ _POLL_S = 0.25
 # The command reports a problem once it has lasted this long.
 _PATIENCE_S = 3.0
 _MAY_REMAIN = "the text may remain in the places that the warnings name"
-_MISSES_VERSIONS = (
-    "the query does not cover all schema versions; change it as the warning says, or add "
-    "--ignore-schema-versions"
-)
 
 
 def erase(
@@ -55,14 +51,6 @@ def erase(
             "--anywhere",
             help="Also match text in the names of fields and headers. Without this, text matches "
             "in keys, in values and in the values of headers.",
-        ),
-    ] = False,
-    ignore_schema_versions: Annotated[
-        bool,
-        typer.Option(
-            "--ignore-schema-versions",
-            help="Erase even if the query names a field that some schema versions have under "
-            "another name, or lack although it has a default.",
         ),
     ] = False,
 ) -> None:
@@ -99,7 +87,7 @@ def erase(
         anywhere=anywhere,
     )
     with connect(invocation) as client:
-        _erase(invocation, client, request, wait_s, ignore_schema_versions=ignore_schema_versions)
+        _erase(invocation, client, request, wait_s)
 
 
 def _read_query() -> str:
@@ -116,8 +104,6 @@ def _erase(
     client: ErasureClient,
     request: pb.PlanErasureRequest,
     wait_s: float,
-    *,
-    ignore_schema_versions: bool,
 ) -> None:
     plan = client.plan(request)
     if not (plan.includes_dead_letters or invocation.dry_run):
@@ -129,10 +115,6 @@ def _erase(
     # The output of a script often ends up in a log, where samples would leak the text again.
     shows_samples = invocation.dry_run or not invocation.assume_yes
     reports.show_plan(output, plan, shows_samples=shows_samples)
-    if plan.misses_schema_versions and not ignore_schema_versions:
-        if not invocation.dry_run:
-            raise CommandError(f"nothing was erased, because {_MISSES_VERSIONS}")
-        output.warn(f"the erasure would be rejected, because {_MISSES_VERSIONS}")
     if invocation.dry_run or not effects:
         output.note(
             f"would erase {effects}" if effects else "no record matches; nothing was erased"
@@ -145,9 +127,7 @@ def _erase(
             raise CommandError(_MAY_REMAIN)
         return
     invocation.confirm(f"Erase {effects}? This cannot be undone.")
-    number = client.erase(
-        plan, anywhere=request.anywhere, ignore_schema_versions=ignore_schema_versions
-    )
+    number = client.erase(plan, anywhere=request.anywhere)
     output.note(f"erasure {number} has begun, and continues if this command stops")
     status, has_archive = _wait(invocation, client, number, wait_s)
     if status.is_complete and output.prints_tables:

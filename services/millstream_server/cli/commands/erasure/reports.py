@@ -64,7 +64,6 @@ def further_document(plan: pb.ErasurePlan) -> dict[str, Any]:
     return {
         "furtherRecordCount": plan.further_record_count,
         "omittedDeadLetterTopics": list(plan.omitted_dead_letter_topics),
-        "missesSchemaVersions": plan.misses_schema_versions,
         "remainingPlaces": list(plan.remaining_places),
     }
 

@@ -39,6 +39,10 @@ class TaskRecords(Protocol):
     def decoded(self) -> "TaskRecords":
         """The same rows for conditions, with the decoded text of each part that has a schema."""
 
+    def resolved(self, term: Term, *, with_defaults: bool) -> "TaskRecords":
+        """Like ``decoded``, with the fields of a condition in all versions of their schemas. It
+        is ``decoded`` itself if no record lacks any."""
+
     def with_schema(self) -> Booleans:
         """Return the rows whose key or value has a registered schema."""
 

@@ -71,6 +71,10 @@ class ListedRecords:
         """No row has a registered schema."""
         return self
 
+    def resolved(self, term: Term, *, with_defaults: bool) -> TaskRecords:
+        """No row has a registered schema."""
+        return self
+
     def with_schema(self) -> Booleans:
         """No row has a registered schema."""
         return np.zeros(len(self), bool)

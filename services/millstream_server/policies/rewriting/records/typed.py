@@ -3,8 +3,9 @@
 Such parts are decoded and masked one by one, so columns would save little.
 """
 
-from collections.abc import Mapping
-from functools import cached_property
+from collections.abc import Hashable, Mapping
+from functools import cached_property, lru_cache
+from typing import cast
 
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
@@ -14,12 +15,20 @@ from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.records.interface import TaskRecords
 from millstream_server.policies.rewriting.records.listed import ListedRecords
+from millstream_server.policies.rewriting.records.renamed_fields import rules_by_schema
 from millstream_server.policies.rewriting.records.typed_parts import (
     TypedPart,
     keeps_raw_match,
     masked_part,
 )
+from millstream_server.schemas.decoding import SchemaUse
+from millstream_server.schemas.decoding.limits import TextBudget
+from millstream_server.schemas.decoding.registry import Schemas
+from millstream_server.schemas.decoding.versions.named_fields import NamedParts
+from millstream_server.schemas.decoding.versions.resolver import FieldResolver
 from millstream_server.sealing.rows.decoding import DecodedBatch
+from millstream_server.search.scan.resolved_fields import named_parts
+from millstream_server.search.terms.term import Term
 
 
 class _RecordsWithParts(ListedRecords):
@@ -29,12 +38,14 @@ class _RecordsWithParts(ListedRecords):
         parsers: ParserSet,
         batches: list[DecodedBatch],
         parts: dict[int, list[TypedPart]],
+        schemas: Schemas,
         *,
         may_grow: bool,
         is_log_topic: bool,
     ) -> None:
         super().__init__(topic, parsers, batches, may_grow=may_grow, is_log_topic=is_log_topic)
         self._parts = parts
+        self._schemas = schemas
 
     def with_schema(self) -> Booleans:
         """Return the rows with a part."""
@@ -58,11 +69,38 @@ class TypedRecords(_RecordsWithParts):
     @cached_property
     def decoded(self) -> TaskRecords:
         """The same rows for conditions."""
+        return self._with_lines_of(self._parts)
+
+    def resolved(self, term: Term, *, with_defaults: bool) -> TaskRecords:
+        """Like ``decoded``, with the fields of a condition in all versions of their schemas."""
+        named = _named_by(cast("Hashable", term))
+        if not with_defaults:
+            named = named.without_defaults()
+        resolver = FieldResolver(self._schemas, self._topic, lambda: named)
+        if not resolver.applied(self._uses):
+            return self.decoded
+        budget = TextBudget()
+        return self._with_lines_of(
+            {
+                row: [
+                    part.resolved(self._sent[row], self._schemas, resolver, budget)
+                    for part in parts
+                ]
+                for row, parts in self._parts.items()
+            }
+        )
+
+    @cached_property
+    def _uses(self) -> set[SchemaUse]:
+        return {part.use for parts in self._parts.values() for part in parts}
+
+    def _with_lines_of(self, parts: dict[int, list[TypedPart]]) -> TaskRecords:
         return _DecodedRecords(
             self._topic,
             self.parsers,
             self._batches,
-            self._parts,
+            parts,
+            self._schemas,
             may_grow=self._may_grow,
             is_log_topic=self._is_log_topic,
         )
@@ -70,7 +108,8 @@ class TypedRecords(_RecordsWithParts):
     def mask(self, rule: MaskRule, is_selected: Booleans, *, reads_schemas: bool) -> MaskedRows:
         """Mask the unconstrained strings of the parts that decode, and all other text. A part that
         does not decode is also searched like any binary one."""
-        mask = record_mask(rule, self.parsers)
+        rules = rules_by_schema(rule, self._uses, self._schemas, self._topic)
+        masks = {use: record_mask(own, self.parsers) for use, own in rules.items()}
         before = {row: self._masked[row] for row in self._parts if is_selected[row]}
         for row, record in before.items():
             self._masked[row] = _replaced(record, dict.fromkeys(_lines_of(self._parts[row])))
@@ -78,7 +117,7 @@ class TypedRecords(_RecordsWithParts):
         for row, record in before.items():
             masked = {}
             for part in self._parts[row]:
-                sent = getattr(record, part.name)
+                sent, mask = getattr(record, part.name), masks[part.use]
                 data, has_secret = masked_part(mask, part, record, may_grow=self._may_grow)
                 if part.line is not None:
                     masked[part.name] = data
@@ -106,6 +145,11 @@ class _DecodedRecords(_RecordsWithParts):
             line.original = ParsedLine(self._topic, sent.key, sent.value, headers, self.parsers)
             self._lines[row] = line
         return super()._line(row)
+
+
+@lru_cache(maxsize=1024)
+def _named_by(term: Term) -> NamedParts:
+    return named_parts([term])
 
 
 def _lines_of(parts: list[TypedPart]) -> dict[str, bytes]:

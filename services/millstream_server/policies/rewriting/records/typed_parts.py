@@ -19,10 +19,12 @@ from millstream_server.logs.masking.findings import PASSES_MAX
 from millstream_server.logs.masking.records import RawRecord, RecordMask
 from millstream_server.logs.masking.scalars import mask_scalars
 from millstream_server.policies.rewriting.records.listed import records_in
+from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.decoder import Decoder
 from millstream_server.schemas.decoding.limits import TextBudget
 from millstream_server.schemas.decoding.records import BINARY_KEY_BYTES, decode_part
 from millstream_server.schemas.decoding.registry import Schemas
+from millstream_server.schemas.decoding.versions.resolver import FieldResolver
 from millstream_server.schemas.splicing.field_names import field_names, may_omit_fields
 from millstream_server.schemas.splicing.outline import MalformedError, TooLargeError
 from millstream_server.schemas.splicing.outliners import outline_of
@@ -40,6 +42,21 @@ class TypedPart(NamedTuple):
     name: str
     #: The decoded text of the part as it was sent, or None if it does not decode.
     line: bytes | None
+
+    @property
+    def use(self) -> SchemaUse:
+        """Its schema, and whether it is a key."""
+        return self.decoder.schema.id, self.name == "key"
+
+    def resolved(
+        self, record: RawRecord, schemas: Schemas, resolver: FieldResolver, budget: TextBudget
+    ) -> "TypedPart":
+        """Return the part with the fields that its version lacks."""
+        if self.line is None or not resolver.edits(self.use):
+            return self
+        data, header = getattr(record, self.name), _HEADER_NAMES[self.name]
+        part = decode_part(data, record.text_headers(), header, schemas, budget, False, resolver)
+        return self._replace(line=part.text)
 
     def is_unreadable_in(self, record: RawRecord) -> bool:
         """True if the part does not decode, and is unlikely to name its schema by accident, as a

@@ -9,15 +9,12 @@ from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.runtime.text.tenants import topic_of_tenant
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.label_uses import LabelUses
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.rewrites.tenant_label import TENANT_ID, without_matchers_of
 from millstream_server.search.logql.syntax.printer import format_query
-from millstream_server.search.logql.syntax.selections import Selection
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.unreadable import is_unreadable_warning
-from millstream_server.search.schema_versions.advice import is_version_warning
 
 _FAILURES_MAX = 10
 
@@ -61,27 +58,20 @@ async def search(
     times_ms: tuple[int, int | None],
     aggregation: Aggregation,
     options: pb.SearchRequest,
-    selection: Selection | None = None,
 ) -> AsyncGenerator[pb.SearchResponse]:
-    """Yield the responses of a search over the selected topics. A metric query passes its
-    ``selection``, which names further labels. Raises ServiceError."""
+    """Yield the responses of a search over the selected topics. Raises ServiceError."""
     pattern, accepts_topic = topic_selection(context, query)
     request = pb.SearchRequest(topics=[pattern])
     request.MergeFrom(options)
     scan_filter = scan_filter_of(without_tenant_matchers(context, query))
-    uses = LabelUses(selection or Selection(query))
     responses = context.searches.run_logql(
-        scan_filter, uses, request, context.caller, aggregation, times_ms, accepts_topic
+        scan_filter, request, context.caller, aggregation, times_ms, accepts_topic
     )
     notes: set[str] = set()
     async with aclosing(responses):
         async for response in responses:
             context.scan_notes.difference_update(notes)  # Further scans change their texts.
-            notes = {
-                text
-                for text in response.progress.warnings
-                if is_unreadable_warning(text) or is_version_warning(text)
-            }
+            notes = {text for text in response.progress.warnings if is_unreadable_warning(text)}
             context.scan_notes.update(notes)
             for policy in response.progress.removing_policies:
                 if policy.description not in context.policy_notes:
@@ -94,7 +84,6 @@ async def run_aggregation(
     query: LogQuery,
     times_ms: range,
     aggregation: Aggregation,
-    selection: Selection | None = None,
 ) -> list[str]:
     """Pass the selected lines to an aggregation, and return the failures of partitions. Raises
     ServiceError."""
@@ -102,9 +91,7 @@ async def run_aggregation(
         return []
     progress = pb.SearchProgress()
     options = pb.SearchRequest(count=pb.SearchCounting())
-    responses = search(
-        context, query, (times_ms.start, times_ms.stop), aggregation, options, selection
-    )
+    responses = search(context, query, (times_ms.start, times_ms.stop), aggregation, options)
     async with aclosing(responses):
         async for response in responses:
             progress = response.progress

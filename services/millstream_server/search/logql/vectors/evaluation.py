@@ -11,7 +11,6 @@ from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import run_aggregation, without_tenant_matchers
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.series import Matrix
-from millstream_server.search.logql.syntax.selections import selections_in
 from millstream_server.search.logql.syntax.tree import (
     BinaryOperation,
     Grouping,
@@ -136,10 +135,7 @@ async def _range_samples(
         return matrix
     for_workers = replace(node, query=without_tenant_matchers(context, node.query))
     totals = SampleTotals(for_workers, times_ns, summed, outer)
-    [selection] = selections_in(node, frozenset(outer))
-    failures = await run_aggregation(
-        context, node.query, totals.windows.times_ms, totals, selection
-    )
+    failures = await run_aggregation(context, node.query, totals.windows.times_ms, totals)
     if failures:
         raise ServiceError(
             Reason.UNAVAILABLE,

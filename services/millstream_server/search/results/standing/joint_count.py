@@ -5,8 +5,8 @@ each, they therefore become one block of 450 lines. Each query runs once, with t
 chunk as a further label, by which its tallies are then divided among the responses.
 
 Anything unusual is left to an ordinary scan of each chunk, which knows the topic and the offsets:
-an invalid batch, a record that cannot be decoded, and a query that reads the topic, is slow, fails
-or has a warning.
+an invalid batch, a record that cannot be decoded or whose fields the chunks resolve differently,
+and a query that reads the topic, is slow, fails or has a warning.
 """
 
 import time
@@ -22,7 +22,6 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingCount, StandingResult, TallyColumns
 from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.columns import TooMuchTextError
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.from_batches import rows_from
@@ -37,7 +36,7 @@ from millstream_server.search.results.standing.query_count import QueryCount, Sh
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockMemory
-from millstream_server.search.scan.messages import SCAN_VERSION, searched_times, used_schemas
+from millstream_server.search.scan.messages import SCAN_VERSION, searched_times
 from millstream_server.search.scan.probes import Probes
 from millstream_server.search.scan.record_block import within
 from millstream_server.search.scan.scan import scan
@@ -72,8 +71,6 @@ class SmallChunk:
         self.rows: SelectedRows | None = None
         #: ``StandingResults.is_timely`` for those rows.
         self.is_timely = False
-        #: The schemas of its rows in the joint block.
-        self.used_schemas: list[SchemaUse] = []
 
     def finish(self, is_late: Callable[[], bool]) -> pb.SearchSpanResponse:
         """Scan for whatever the joint count has left. Raises CorruptBatchError."""
@@ -107,7 +104,6 @@ class SmallChunk:
         size_bytes = self.source.size_bytes(range(self.source.part_count))
         response = pb.SearchSpanResponse(scan_version=SCAN_VERSION, searched_bytes=size_bytes)
         response.standing.is_timely = self.is_timely
-        response.used_schemas.extend(used_schemas(self.used_schemas))
         probes.try_on(rows)
         probes.finish(self.source, response.probes)
         return response
@@ -132,7 +128,8 @@ def count_jointly(chunks: Sequence[SmallChunk]) -> None:
                 columns = BatchColumns(rows, source.schemas)
             except TooMuchTextError:  # Each chunk is then scanned alone.
                 continue
-            if columns.is_unreadable is None:
+            edits = {chunk.source.schemas.edits_of(columns.used) for chunk in alike}
+            if columns.is_unreadable is None and len(edits) == 1:
                 _JointBlock(alike, columns).count(deadline_s)
 
 
@@ -150,9 +147,6 @@ class _JointBlock:
         block = BatchBlock(columns, BlockMemory())
         sizes = [sum(batch.header.record_count for batch in chunk.batches) for chunk in chunks]
         numbers = np.repeat(np.arange(len(chunks)), sizes)
-        for use, decoded_rows in columns.used.items():
-            for number in np.unique(numbers[decoded_rows]).tolist():
-                chunks[number].used_schemas.append(use)
         self._labels = Cells(numbers, list(map(str, range(len(chunks)))))
         asked = first.request.standing
         self._rows = SelectedRows(block, block.all_rows(), self._context(""))

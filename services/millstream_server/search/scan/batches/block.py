@@ -3,7 +3,6 @@
 from collections.abc import Collection, Sequence
 from functools import cached_property
 
-import numpy as np
 import pyarrow as pa
 
 from millstream.record.schema_ids import SchemaKey
@@ -54,21 +53,25 @@ class BatchColumns:
         self.is_unreadable: Booleans | None = None
         #: The schemas that the registry lacked.
         self.unknown: set[SchemaKey] = set()
-        #: The rows that each schema has decoded.
-        self.used: dict[SchemaUse, Integers] = {}
-        decoded = decode_columns(kept[schema.KEY], kept[schema.VALUE], self.headers, schemas)
+        #: The schemas that have decoded rows.
+        self.used: set[SchemaUse] = set()
+        decoded = decode_columns(
+            kept[schema.KEY], kept[schema.VALUE], self.headers, schemas, schemas.resolver
+        )
         if decoded is not None:
             self.original_bytes = [kept[name] for name in _CONTENT]
             kept |= {schema.KEY: decoded.keys, schema.VALUE: decoded.values}
             self.is_event = decoded.is_event if decoded.is_event.any() else None
             self.is_unreadable = decoded.is_unreadable if decoded.is_unreadable.any() else None
             self.unknown.update(decoded.unknown)
-            self.used = decoded.used
+            self.used.update(decoded.used)
         if earlier is not None:
             self._prepend_decoding(earlier, kept)
             kept = {name: pa.concat_arrays([earlier._kept[name], kept[name]]) for name in kept}
             self.has_headers |= earlier.has_headers
             self.headers = HeaderSets.concatenated([earlier.headers, self.headers])
+        #: The fields that the text has gained. It serves only the queries that need the same.
+        self.edits = schemas.edits_of(self.used)
         self._kept: Rows = kept
         self.numbers = {name: numbers_of(kept[name]) for name in _NUMBERS}
         keys = kept[schema.KEY]
@@ -84,10 +87,7 @@ class BatchColumns:
         self.is_event = joined_flags([earlier.is_event, self.is_event], counts)
         self.is_unreadable = joined_flags([earlier.is_unreadable, self.is_unreadable], counts)
         self.unknown |= earlier.unknown
-        self.used = earlier.used | {
-            use: np.append(earlier.used.get(use, rows[:0]), counts[0] + rows)
-            for use, rows in self.used.items()
-        }
+        self.used |= earlier.used
         if earlier.original_bytes or self.original_bytes:
             before = earlier.original_bytes or [earlier._kept[name] for name in _CONTENT]
             after = self.original_bytes or [own[name] for name in _CONTENT]
@@ -162,10 +162,6 @@ class BatchBlock(UnsealedBlock):
     @property
     def is_unreadable(self) -> Booleans | None:
         return self._columns.is_unreadable
-
-    @property
-    def used_schemas(self) -> Collection[SchemaUse]:
-        return self._columns.used
 
     @property
     def original_bytes(self) -> Sequence[pa.Array]:

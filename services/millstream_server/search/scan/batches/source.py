@@ -506,13 +506,18 @@ class BatchSource:
         return None
 
     def _memory_at(self, key: Hashable) -> _DecodedBatches | None:
-        """Return a cached block, unless a schema that it lacked has become known. Looking for that
-        schema also lets the broker check whether its registry is behind."""
+        """Return a cached block, unless a schema that it lacked has become known, or its text has
+        other edits than this scan needs. Looking for that schema also lets the broker check whether
+        its registry is behind."""
         memory = self._cache.get(key)
         if not isinstance(memory, _DecodedBatches):
             return None
-        unknown = () if memory.columns is None else memory.columns.unknown
-        return None if any(map(self.schemas.decoder, unknown)) else memory
+        columns = memory.columns
+        if columns is None:
+            return memory
+        if any(map(self.schemas.decoder, columns.unknown)):
+            return None
+        return memory if columns.edits == self.schemas.edits_of(columns.used) else None
 
     def _keys_of(self, part: range) -> Sequence[Hashable]:
         """Return the key under which a part is cached, and another that may serve it. Two chunks

@@ -1,6 +1,6 @@
 """Row groups as a block of columns. Each column is read when a scan first needs it."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import NamedTuple
@@ -8,7 +8,6 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from millstream.record.schema_ids import SchemaKey
 from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.header_sets import HeaderSets
@@ -110,7 +109,7 @@ class SealedBlock(RecordBlock):
         # The id is a digest of the file's content.
         self._key = (
             *(segment.file_id, topic, segment.parsers),
-            *(tuple(numbers), self._unaffected, self._new_schemas()),
+            *(tuple(numbers), self._unaffected, self._decoding()),
         )
         cached = cache.get(self._key)
         self._columns = cached if isinstance(cached, _ReadColumns) else _ReadColumns()
@@ -267,7 +266,7 @@ class SealedBlock(RecordBlock):
             is_wanted &= within(self.sort_ms, times_ms)
         return np.flatnonzero(is_wanted)
 
-    def _new_schemas(self) -> frozenset[SchemaKey] | None:
+    def _decoding(self) -> Hashable:
         """Return None if the lines are those of the file."""
         return None
 

@@ -83,10 +83,13 @@ class GroupSchemas:
         return note
 
     def is_stale(self, number: int) -> bool:
-        """True if a row group must be decoded again, and nothing derived from it can be used."""
+        """True if a row group must be decoded again, and nothing derived from it can be used.
+        That also holds if one of its schemas lacks a named field, which no refresh changes."""
         if number not in self._is_stale:
-            self._is_stale[number] = is_stale(self.note(number), self.schemas)
-            self.needs_refresh |= self._is_stale[number]
+            note = self.note(number)
+            is_outdated = is_stale(note, self.schemas)
+            self.needs_refresh |= is_outdated
+            self._is_stale[number] = is_outdated or bool(self.schemas.edits_of(note.used))
         return self._is_stale[number]
 
     def is_unindexed(self, number: int) -> bool:

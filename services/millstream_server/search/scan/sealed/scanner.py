@@ -19,8 +19,8 @@ from millstream_server.search.scan.messages import (
     filter_of,
     report_undecodable,
     unreturned_times,
-    used_schemas,
 )
+from millstream_server.search.scan.resolved_fields import resolving
 from millstream_server.search.scan.scan import pausing_scan
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
 from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
@@ -80,7 +80,9 @@ class SealedScanner:
             raise UnreadableError(str(error)) from error
         request = task.request
         parsers = ParserSet.decode(request.parsers)
-        segment = SearchedSegment(file, index, self._segments, parsers, schemas, task)
+        segment = SearchedSegment(
+            file, index, self._segments, parsers, resolving(schemas, request), task
+        )
         response = yield from _scan_segment(segment, self._blocks, request, is_late, cutoff)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(
@@ -123,7 +125,7 @@ def _scan_segment(
     if not source.part_count:
         return _no_rows(request)
     try:
-        response = yield from pausing_scan(source, request, is_late, cutoff)
+        return (yield from pausing_scan(source, request, is_late, cutoff))
     except NotCachedError as error:
         if error.missing.is_index:
             raise
@@ -131,10 +133,6 @@ def _scan_segment(
         if len(candidates) <= GROUPS_PER_DOWNLOAD:
             raise
         return _divided(segment, source, request, candidates[::GROUPS_PER_DOWNLOAD][1:])
-    # The index also rules out the row groups whose schema has another name for a field.
-    notes = filter(None, (segment.groups[number].schemas for number in source.numbers))
-    response.used_schemas.extend(used_schemas({use for note in notes for use in note.used}))
-    return response
 
 
 def _divided(

@@ -1,16 +1,14 @@
 """A stale row group as a block. It is decoded from its original bytes, like unsealed batches."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Hashable, Sequence
 from functools import cached_property
 
 import numpy as np
 import pyarrow as pa
 
-from millstream.record.schema_ids import SchemaKey
 from millstream_server.logs.columns.buffers import Strings, number_array, strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.columns import TooMuchTextError
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.sealing.rows import schema
@@ -71,10 +69,6 @@ class StaleBlock(UnsealedBlock, SealedBlock):
         return unpacked_rows(self._lines.note.unreadable, self.row_count)
 
     @property
-    def used_schemas(self) -> Collection[SchemaUse]:
-        return self._lines.note.used
-
-    @property
     def original_bytes(self) -> Sequence[pa.Array]:
         return self._array(schema.KEY), self._array(schema.VALUE)
 
@@ -98,10 +92,13 @@ class StaleBlock(UnsealedBlock, SealedBlock):
     def may_have_escapes(self) -> bool:
         return True
 
-    def _new_schemas(self) -> frozenset[SchemaKey]:
-        """Return the schemas that have become known, so that no cached block outlives an import."""
-        known = self._segment.schemas
-        return frozenset(filter(known.schemas.decoder, known.note(self.numbers[0]).unknown))
+    def _decoding(self) -> Hashable:
+        """Return the schemas that have become known, so that no cached block outlives an import,
+        and the edits for the scan's fields."""
+        schemas, note = self._segment.schemas.schemas, self._segment.schemas.note(self.numbers[0])
+        new = filter(None, map(schemas.decoder, note.unknown))
+        new_uses = {(each.schema.id, is_key) for each in new for is_key in (False, True)}
+        return frozenset(new_uses), schemas.edits_of([*note.used, *new_uses])
 
     def _pages(self) -> None:
         return None

@@ -1,6 +1,6 @@
 """Everything that one query has read. No I/O."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import lru_cache
 from zlib import crc32
 
@@ -11,7 +11,6 @@ from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_protocol.v1.partition_search_service_pb2 import ProbeRequest
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.search.gather.diagnosis import FieldDiagnosis
 from millstream_server.search.results.unreadable import is_unreadable_warning
 from millstream_server.search.standing.reading.coverage import Coverage
@@ -53,8 +52,6 @@ class QueryReader:
         # The scans' warnings, each with the time until which it concerns lines.
         self._warnings: dict[str, int] = {}
         self.unreadable = UnreadableBuckets()
-        #: The schemas that scans have met in each topic, each with the time until which it occurs.
-        self.used_schemas: dict[tuple[str, SchemaUse], int] = {}
         #: True once an array has put some line into several groups.
         self.has_overlaps = False
         #: False once the reader has been replaced or removed.
@@ -87,9 +84,6 @@ class QueryReader:
         self.coverage.age(start_ms)
         self.unreadable.age(tiers)
         self._warnings = {text: ms for text, ms in self._warnings.items() if ms >= start_ms}
-        self.used_schemas = {
-            use: ms for use, ms in self.used_schemas.items() if ms >= self.since_ms
-        }
 
     def probes_for(self, topic: str) -> ProbeRequest | None:
         """Return the probes for a scan of a topic, or None once lines have matched them all."""
@@ -157,13 +151,6 @@ class QueryReader:
     def is_about_lines(self, warning: str) -> bool:
         """True for a warning of the scans, which shows no mistake in the query."""
         return warning in self._warnings or is_unreadable_warning(warning)
-
-    def note_schemas(self, topic: str, uses: Iterable[SchemaUse], last_ms: int) -> None:
-        """Keep the schemas that a topic's records have up to a time."""
-        for use in uses:
-            self.used_schemas[topic, use] = max(
-                last_ms, self.used_schemas.get((topic, use), last_ms)
-            )
 
     def warn(self, text: str, last_ms: int) -> None:
         """Keep a warning about lines up to a time."""

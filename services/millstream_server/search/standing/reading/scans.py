@@ -10,7 +10,6 @@ from msgspec.structs import astuple, replace
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.standing.arrivals.ranges import AHEAD, FAR_MS, LATE_MS, LineSelection
 from millstream_server.search.standing.reading.coverage import StandingChunk
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
@@ -98,9 +97,7 @@ class SharedScan:
         is_deleted = response.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
         loss = "" if is_deleted and not chunk.is_new else response.message
         results = response.standing.results
-        schemas = schemas_in(response.used_schemas)
         for index, reader in enumerate(self.readers):
-            reader.note_schemas(place.topic, schemas, last_ms)
             result = results[index] if results else None
             message = (result and result.loss) or loss
             if message:

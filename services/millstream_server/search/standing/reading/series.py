@@ -5,8 +5,6 @@ from itertools import chain
 
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.code_spans import as_code
-from millstream_server.schemas.decoding import SchemaUse
-from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import (
@@ -54,20 +52,10 @@ class StandingSeries:
         return self.reader.warnings(start_ms) + self.topic_warnings + self.permission_warnings
 
     @property
-    def field_uses(self) -> FieldUses:
-        """The fields that the query names."""
-        query = self.query
-        return FieldUses(query.query, query.fields, [query.statistic] if query.statistic else [])
-
-    @property
-    def topic_schemas(self) -> dict[str, set[SchemaUse]]:
-        """The topics that are read, with the schemas of their recent records."""
-        if self.reader is None:
-            return {}
-        topics = {each.place.topic: set[SchemaUse]() for each in self.reader.coverage.partitions}
-        for topic, use in self.reader.used_schemas:
-            topics.setdefault(topic, set()).add(use)
-        return topics
+    def topics(self) -> set[str]:
+        """The topics that are read."""
+        partitions = self.reader.coverage.partitions if self.reader else ()
+        return {each.place.topic for each in partitions}
 
     @property
     def rejection(self) -> str:

@@ -19,7 +19,6 @@ from millstream_server.search.gather.search import Search
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.scan import scan
-from millstream_server.search.schema_versions.advice import FieldUses
 from millstream_server.storage.batches import kafka_records
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
@@ -98,7 +97,7 @@ def responses_of(leaders, memory_bytes, **fields):
     numbers = range(len(leaders.partitions))
     position.ranges = [PartitionRange("logs", b"id", number) for number in numbers]
     request, memory = search_pb.SearchRequest(**fields), MergeMemory(memory_bytes)
-    return Search(context, leaders, memory, request, None, position, [], FieldUses("")).responses()
+    return Search(context, leaders, memory, request, None, position, []).responses()
 
 
 async def work_of(leaders, newest_first, memory_bytes=1 << 24, limit=None):

@@ -24,10 +24,8 @@ from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.logql.syntax.parser import parse, parse_log_query
 from millstream_server.search.logql.vectors.evaluation import evaluate
 from millstream_server.search.scan import scan
-from millstream_server.search.schema_versions.checks import SchemaVersionChecks
 from tests.fakes.events import Events, order, text_of
 from tests.fakes.kafka_batches import NOW_MS
-from tests.fakes.memory_search import no_field_changes
 from tests.fakes.parsed_lines import rule
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.search_reference import random_records
@@ -71,7 +69,6 @@ def context_of(monkeypatch):
         context = SimpleNamespace(
             clock=SimpleNamespace(monotonic_ms=lambda: 0, wall_ms=lambda: NOW_MS),
             routing=SimpleNamespace(image=image, refresh=AsyncMock()),
-            versions=SchemaVersionChecks(no_field_changes),
             local=None,
             log_topics=LogTopics(),
             memory_bytes=log.memory_bytes,

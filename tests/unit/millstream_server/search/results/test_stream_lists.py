@@ -62,7 +62,7 @@ def times_ns(start=0, end=COUNT):
 
 
 def context_of(log):
-    async def run_logql(logql, _uses, _request, _caller, aggregation, times_ms, _accepts_topic):
+    async def run_logql(logql, _request, _caller, aggregation, times_ms, _accepts_topic):
         since, until = map(format_timestamp, times_ms)
         yield await log.search("", aggregation, logql, count={}, since=since, until=until)
 

@@ -15,7 +15,6 @@ from millstream_server.search import tasks
 from millstream_server.search.results.standing import collector, joint_count
 from millstream_server.search.results.standing.query_count import QueryCount
 from millstream_server.search.scan import record_block
-from millstream_server.search.scan.messages import schemas_in
 from millstream_server.search.standing.reading.reader import _identified
 from millstream_server.search.standing.windows.tally_columns import (
     labels_by_tally,
@@ -24,9 +23,10 @@ from millstream_server.search.standing.windows.tally_columns import (
 from millstream_server.search.tasks import run_task
 from millstream_server.search.workers import Workers
 from millstream_server.storage.batches.compacted_batches import placed_like
-from tests.fakes.events import Events, order
+from tests.fakes.events import Events
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.parsed_lines import rule
+from tests.fakes.schema_sources import field, record
 from tests.fakes.standing_cluster import span_line
 from tests.fakes.stored_batches import covered, framed, records_in, stored_batch
 from tests.unit.millstream_server.search.scan.test_sealed_results import (
@@ -248,15 +248,15 @@ def test_a_bundle_counts_long_spans_at_their_ends_and_finds_them_timely():
         assert result.response.standing.results[0].columns.first_ms == [NOW_MS]
 
 
-def test_each_chunk_of_a_joint_count_reports_only_its_own_schemas(monkeypatch):
+def test_each_chunk_of_a_joint_count_resolves_its_own_fields(monkeypatch):
     monkeypatch.setattr(tasks, "_KNOWN_SCHEMAS", KnownSchemas())
-    monkeypatch.delattr(joint_count, "scan")
     events = Events()
-    avro, protobuf = events.orders("AVRO"), events.orders("PROTOBUF")
-    bundled = [
-        task_of(topic, [stored_batch([(0, NOW_MS, None, value, [])])], [{"query": "id=1"}])
-        for topic, value in {"a": avro(order(1)), "b": b"a line", "c": protobuf(order(2))}.items()
-    ]
-    results = run_task(pb.ScanTask(bundled=bundled, schema_registry=events.registry.encoded))
-    used = [schemas_in(each.response.used_schemas) for each in results.bundled]
-    assert used == [{(avro.id, False)}, set(), {(protobuf.id, False)}]
+    old = events.add("AVRO", record("Fee", field("amount", "long")), subject="fees")
+    events.add("AVRO", record("Fee", field("total", "long", aliases=["amount"])), subject="fees")
+    batch = stored_batch([(0, NOW_MS, None, old({"amount": 5}), [])])
+    for queries in ["amount=5", "total=5"], ["total=5", "total=5"]:
+        bundled = [task_of("fees", [batch], [{"query": query}]) for query in queries]
+        results = run_task(pb.ScanTask(bundled=bundled, schema_registry=events.registry.encoded))
+        assert [each.response.standing.results[0].columns.counts for each in results.bundled] == [
+            [1]
+        ] * 2

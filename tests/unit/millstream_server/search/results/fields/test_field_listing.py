@@ -164,7 +164,7 @@ async def test_a_key_that_begins_with_a_prefix_counts_every_line_that_its_condit
 async def test_provisional_lists_are_marked_and_sent_on_request_once_a_second(provisional):
     times_ms = [0, 999, 1000, 5000]
 
-    async def search(request, caller, aggregation, fields):
+    async def search(request, caller, aggregation):
         for remaining in (3, 2, 1, 0):
             await MemoryCluster(logs=[["a"]]).search("", aggregation, count={})
             yield SearchResponse(progress={"bytes_remaining": remaining})

@@ -1,0 +1,186 @@
+"""Reduces a schema to the names, aliases and defaults of its fields. No I/O.
+
+An *outline* is a shape of the SDK's tables in which every scalar is ``NULL``, and every default is
+JSON text in the notation of the decoder. A subject can have thousands of similar versions, so their
+outlines share equal parts.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+from msgspec.json import encode
+
+from millstream.shared.avro.defaults import DefaultConverter, InvalidDefaultError
+from millstream.shared.avro.schemas import Node, parse
+from millstream.shared.tables.json_values import Place, declared_place
+from millstream.shared.tables.shapes import NULL, Expansion, Field, List, Map, Shape, Struct
+from millstream.v1 import schema_service_pb2 as pb
+from millstream_server.schemas.decoding import scalars
+from millstream_server.schemas.decoding.avro_values import converter
+from millstream_server.schemas.decoding.decoder import RegisteredSchema
+from millstream_server.schemas.decoding.versions.edits import Root
+
+_SHARED_PARTS_MAX = 8192
+
+
+class OmittableField(Field):
+    """A field that has its default in the records of its own version too, if they omit it."""
+
+
+def outlines_of(schema: RegisteredSchema) -> dict[Root, Shape]:
+    """Return the outline of each type that a record can have. The records of a schema that cannot
+    be parsed are unreadable, so it has none."""
+    with suppress(ValueError, RecursionError):
+        if schema.type == pb.SCHEMA_TYPE_AVRO:
+            return _avro_roots(parse(schema.text, [each.text for each in schema.dependencies]))
+        if schema.type == pb.SCHEMA_TYPE_PROTOBUF:
+            return _protobuf_roots(schema)
+        if schema.type == pb.SCHEMA_TYPE_JSON:
+            texts = {each.name: each.text for each in schema.dependencies}
+            return {(): _json(declared_place(schema.text, texts))}
+    return {}
+
+
+def may_rename(schema: RegisteredSchema) -> bool:
+    """False if no field of a schema can have another name in another version."""
+    if schema.type == pb.SCHEMA_TYPE_AVRO:
+        texts = schema.text, *(each.text for each in schema.dependencies)
+        return any('"aliases"' in text for text in texts)
+    return schema.type == pb.SCHEMA_TYPE_PROTOBUF
+
+
+@lru_cache(_SHARED_PARTS_MAX)
+def _field(
+    name: str,
+    shape: Shape,
+    aliases: frozenset[str] = frozenset(),
+    default: bytes | None = None,
+    owner: str = "",
+    kind: type[Field] = Field,
+) -> Field:
+    return kind(name, shape, aliases, None if default is None else (default, shape), owner)
+
+
+_struct = lru_cache(_SHARED_PARTS_MAX)(Struct)
+_list = lru_cache(_SHARED_PARTS_MAX)(List)
+_map = lru_cache(_SHARED_PARTS_MAX)(Map)
+
+
+def _avro_roots(root: Node) -> dict[Root, Shape]:
+    if root["type"] != "union":
+        return {(): _avro(root, Expansion())}
+    return {(index,): _avro(each, Expansion()) for index, each in enumerate(root["branches"])}
+
+
+def _avro(node: Node, expansion: Expansion) -> Shape:
+    kind = node["type"]
+    if kind not in ("record", "union", "array", "map"):
+        return NULL
+    branches = [each for each in node.get("branches", ()) if each["type"] != "null"]
+    if len(branches) == 1:
+        return _avro(branches[0], expansion)
+    with expansion.of(node, len(node.get("fields") or branches)) as has_parts:
+        if not has_parts:
+            return NULL
+        if kind == "array":
+            return _list(_avro(node["items"], expansion))
+        if kind == "map":
+            return _map(NULL, _avro(node["values"], expansion))
+        if kind == "union":
+            return _struct(tuple(_avro_branch(each, expansion) for each in branches), "", True)
+        fields = (_avro_field(field, node["name"], expansion) for field in node["fields"])
+        return _struct(tuple(fields), node["name"])
+
+
+def _avro_branch(branch: Node, expansion: Expansion) -> Field:
+    aliases = frozenset(alias.rpartition(".")[2] for alias in _avro_aliases(branch))
+    return _field(str(branch.get("name", branch["type"])), _avro(branch, expansion), aliases)
+
+
+def _avro_field(field: Node, owner: str, expansion: Expansion) -> Field:
+    shape = _avro(field["type"], expansion)
+    return _field(field["name"], shape, _avro_aliases(field), _avro_default(field), owner)
+
+
+def _avro_aliases(node: Node) -> frozenset[str]:
+    aliases = node.get("aliases")
+    return frozenset(map(str, aliases)) if isinstance(aliases, list) else frozenset()
+
+
+def _avro_default(field: Node) -> bytes | None:
+    if "default" not in field:
+        return None
+    try:
+        datum = DefaultConverter().datum(field["type"], field["default"])
+        convert = converter(field["type"], {})
+        return encode(convert(datum) if convert else datum)
+    except InvalidDefaultError, ValueError, ArithmeticError:
+        return None
+
+
+def _protobuf_roots(schema: RegisteredSchema) -> dict[Root, Shape]:
+    from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
+    from millstream_server.schemas.formats.protobuf_pool import load_file
+
+    file = load_file(schema.descriptor, schema.dependencies)
+
+    def messages(declared: Sequence[Any], loaded: Any, path: Root) -> Iterator[tuple[Root, Any]]:
+        for index, message in enumerate(declared):
+            if not message.options.map_entry:
+                own = loaded[message.name]
+                yield (*path, index), own
+                yield from messages(message.nested_type, own.nested_types_by_name, (*path, index))
+
+    declared = FileDescriptorProto.FromString(schema.descriptor).message_type
+    found = messages(declared, file.message_types_by_name, ())
+    return {root: _protobuf(message, Expansion()) for root, message in found}
+
+
+def _protobuf(message: Any, expansion: Expansion) -> Shape:
+    if message is None or message.file.name.startswith("google/protobuf/"):
+        return NULL
+    with expansion.of(message, len(message.fields)) as has_parts:
+        if not has_parts:
+            return NULL
+        fields = (_protobuf_field(field, message.full_name, expansion) for field in message.fields)
+        return _struct(tuple(fields), message.full_name)
+
+
+def _protobuf_field(field: Any, owner: str, expansion: Expansion) -> Field:
+    """A field that is renamed keeps its number."""
+    aliases = frozenset([f"{owner}#{field.number}"])
+    if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        item = _protobuf(field.message_type.fields_by_name["value"].message_type, expansion)
+        return _field(field.name, _map(NULL, item), aliases, b"{}", owner)
+    shape = _protobuf(field.message_type, expansion)
+    if field.is_repeated:
+        return _field(field.name, _list(shape), aliases, b"[]", owner)
+    if field.has_presence and (field.containing_oneof or not field.has_default_value):
+        return _field(field.name, shape, aliases, None, owner)
+    kind = OmittableField if field.has_presence else Field
+    return _field(field.name, shape, aliases, encode(_protobuf_default(field)), owner, kind)
+
+
+def _protobuf_default(field: Any) -> Any:
+    value = field.default_value
+    if field.enum_type is not None:
+        return field.enum_type.values_by_number[value].name
+    if field.type == field.TYPE_FLOAT:
+        return scalars.single(value)
+    return scalars.double(float(value)) if field.type == field.TYPE_DOUBLE else value
+
+
+def _json(place: Place) -> Shape:
+    if place.properties:
+        return _struct(tuple(_json_field(name, part) for name, part in place.properties.items()))
+    if place.values:
+        return _map(NULL, _json(place.values))
+    return _list(_json(place.items)) if place.items else NULL
+
+
+def _json_field(name: str, place: Place) -> Field:
+    default = None if place.default is None else encode(place.default)
+    return _field(name, _json(place), frozenset(), default, "", OmittableField)
