@@ -106,8 +106,8 @@ def test_a_pipe_gets_the_selected_hits_as_json_lines(piped, words, expected):
     assert (code, numbers(out), err) == (0, list(expected), "")
 
 
-def test_consume_still_reads_a_time_without_a_zone_as_utc(piped):
-    _, out, _ = piped("logs.a", "-o", "@2026-01-31T11:04", "-n", "1", command="consume")
+def test_consume_reads_a_time_without_a_zone_as_local_time(piped):
+    _, out, _ = piped("logs.a", "-o", "@2026-01-31T12:04", "-n", "1", command="consume")
     assert json.loads(out)["n"] == 4
 
 
@@ -142,7 +142,7 @@ def test_without_hits_the_exit_code_is_1_and_a_terminal_learns_the_scope(piped, 
         (["lgos.*"], "did you mean 'logs.*'?"),
         (["level=error"], "the first argument names the topics"),
         (["logs.*", "--since", "30"], "needs a unit"),
-        (["logs.*", "--since", "soon"], "the default is local"),
+        (["logs.*", "--since", "soon"], "'soon' is not a time"),
         (["logs.*", "--since", "1h", "--until", "2h"], "must be earlier"),
         (["logs.*", "--since", "1M"], "write m for minutes"),
         (["logs.*", "--until", "1M"], "write m for minutes"),
