@@ -4,13 +4,13 @@ import os
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime, tzinfo
+from datetime import tzinfo
 from itertools import chain
 from pathlib import Path
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.shared.state_folder import state_folder
+from millstream.shared.units.times import local_zone
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.entries.encodings import encoding_named
 from millstream_server.logs.formats.time_zones import zone_named
@@ -69,7 +69,7 @@ def parse_encoding(name: str | None) -> str | None:
 def parse_zone(name: str | None) -> tzinfo:
     """Return the zone of --timezone, or this machine's zone for None. Raises UsageError."""
     if name is None or name == "local":
-        return _local_zone()
+        return local_zone()
     try:
         return zone_named(name)
     except ValueError as error:
@@ -79,15 +79,3 @@ def parse_zone(name: str | None) -> tzinfo:
 def default_state_folder() -> Path:
     """Return the folder for positions and spools."""
     return state_folder(os.environ) / "ship"
-
-
-def _local_zone() -> tzinfo:
-    """Return the zone with its DST rules, or else its current offset."""
-    name = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
-    try:
-        if not os.path.isabs(name):
-            return ZoneInfo(name)
-        with open(name, "rb") as file:
-            return ZoneInfo.from_file(file)
-    except ZoneInfoNotFoundError, ValueError, OSError:
-        return datetime.now(UTC).astimezone().tzinfo or UTC

@@ -68,8 +68,24 @@ def with_local_zone(text: str, now_ms: int) -> str:
         return text
     words, _ = _split_zone(text)
     if not _is_local_zone_utc(now_ms):
-        words.append(_local_zone_name() or _local_offset(text, now_ms))
+        zone = local_zone()
+        name = zone.key if isinstance(zone, ZoneInfo) else None
+        words.append(name or _local_offset(text, now_ms))
     return " ".join(words)
+
+
+def local_zone() -> tzinfo:
+    """Return this computer's zone: by its name if the system has one, or else with the rules of its
+    file, or else as its current offset."""
+    setting = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
+    is_file = os.path.isabs(setting)
+    name = os.path.realpath(setting).rpartition("zoneinfo/")[2] if is_file else setting
+    with suppress(ZoneInfoNotFoundError, OSError, ValueError):
+        return ZoneInfo(name)
+    if is_file:
+        with suppress(OSError, ValueError), open(setting, "rb") as file:
+            return ZoneInfo.from_file(file)
+    return datetime.now(UTC).astimezone().tzinfo or UTC
 
 
 def _timestamp_ms(text: str, now_ms: int, zone: tzinfo | None, age_sign: str) -> int:
@@ -136,16 +152,6 @@ def _is_local_zone_utc(now_ms: int) -> bool:
     """Check a whole year, so that a script in London does not work only in winter."""
     now = datetime.fromtimestamp(now_ms / 1000, UTC)
     return not any((now - timedelta(days)).astimezone().utcoffset() for days in range(0, 365, 30))
-
-
-def _local_zone_name() -> str:
-    """Return a name such as ``Europe/Berlin``, or an empty string if the system has none."""
-    setting = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
-    path = os.path.realpath(setting) if os.path.isabs(setting) else setting
-    try:
-        return ZoneInfo(path.rpartition("zoneinfo/")[2]).key
-    except ZoneInfoNotFoundError, OSError, ValueError:
-        return ""
 
 
 def _local_offset(text: str, now_ms: int) -> str:

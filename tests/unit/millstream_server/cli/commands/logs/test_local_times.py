@@ -1,6 +1,7 @@
 """A time without a zone is local time in every option and argument. The local zone is Berlin's."""
 
 import shlex
+import shutil
 import time
 from datetime import UTC, datetime
 
@@ -18,7 +19,7 @@ from millstream import (
     search,
 )
 from millstream._client.moments import epoch_ms, received_time_text, time_text
-from millstream.shared.units.times import parse_timestamp_ms, require_zone
+from millstream.shared.units.times import local_zone, parse_timestamp_ms, require_zone
 from millstream.v1.broker_service_pb2 import Position
 from millstream_server.broker.admin.offsets import settle_position
 from millstream_server.cli.main import main
@@ -144,3 +145,18 @@ def test_a_stored_time_gets_the_local_zone_and_remains_relative(set_zone):
     assert Dashboard("d", since=received_time_text("today")).since == "today UTC"
     set_zone("UTC")
     assert Dashboard("d", since=received_time_text("today")).since == "today"
+
+
+def test_the_local_zone_has_its_rules_from_a_name_a_link_or_a_copied_file(set_zone, tmp_path):
+    berlin = "/usr/share/zoneinfo/Europe/Berlin"
+    (link := tmp_path / "link").symlink_to(berlin)
+    copy = shutil.copy(berlin, tmp_path / "copy")
+    for setting, name in (
+        ("Europe/Berlin", "Europe/Berlin"),
+        (f":{link}", "Europe/Berlin"),
+        (str(copy), "+02:00"),
+    ):
+        set_zone(setting)
+        days = [datetime(2026, month, 1, tzinfo=local_zone()) for month in (1, 7)]
+        assert [f"{day:%z}" for day in days] == ["+0100", "+0200"]
+        assert SavedSearch("s", "t", since="2026-07-31").since == f"2026-07-31 {name}"
