@@ -77,6 +77,10 @@ test("CSV writes a field as a number only if it is a JSON number", () => {
   expect(row).toMatch(/Z","007","1.10",-1.10,"1, 2",,\d+\r\n$/);
 });
 
+test("CSV quotes an empty text, and leaves the cell of a missing field empty", () => {
+  expect(csvLine(eventOf('{"note":""}'), ["timestamp", "note", "absent"])).toMatch(/Z","",\r\n$/);
+});
+
 test.each([
   ["sum(total)", { value: 1234.56789 }, "1,234.56789"],
   [

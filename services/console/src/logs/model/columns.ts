@@ -42,12 +42,6 @@ export function cellText(line: Line, name: string): string {
   return found.map(({ value }) => value ?? "null").join(", ");
 }
 
-/** True if `cellText` is a number in the record, and not a text that looks like one. */
-export function isNumberCell(line: Line, name: string): boolean {
-  if (name === "@partition" || name === "@offset") return true;
-  return line.fields.some((field) => field.isNumber && hasName(line, field, name));
-}
-
 /** As `cellText`, except that the topic stands in for a missing service. */
 export function shownCell(line: Line, name: string): string {
   if (name !== "service") return cellText(line, name);

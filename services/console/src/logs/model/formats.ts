@@ -6,7 +6,7 @@ import { type Cell, csvFile, csvRow } from "../../text/csv";
 import { escaped } from "../../text/escapes";
 import { parseJson, writeJson } from "../../text/json";
 import { iso } from "../../text/times";
-import { cellText, isNumberCell } from "./columns";
+import { cellText, hasName } from "./columns";
 import type { Line } from "./line";
 
 const HEX_WIDTH = 16;
@@ -86,7 +86,10 @@ function csvCell(line: Line, name: string): Cell {
   // A line without a message would otherwise lose all its content.
   if (name === "message") return line.message || line.text;
   const text = cellText(line, name);
-  return isNumberCell(line, name) ? { digits: text } : text || undefined;
+  const own = line.fields.filter((field) => hasName(line, field, name));
+  const isPosition = name === "@partition" || name === "@offset";
+  if (isPosition || own.some((field) => field.isNumber)) return { digits: text };
+  return text || own.length ? text : undefined;
 }
 
 export function csvLine(line: Line, header: readonly string[]): string {
