@@ -153,6 +153,16 @@ def test_the_brokers_filter_first_and_send_only_the_used_fields(run, searches):
     assert [(each["fields"], each["interpret"]) for each in searches] == [(["bytes"], False)]
 
 
+def test_a_time_in_the_sql_is_local_like_that_of_an_option(address):
+    """DuckDB reads the zone once in each process."""
+    sql = "select count(*) n, min(timestamp) t from logs where timestamp < '2026-01-31 21:02'"
+    arguments = [sys.executable, "-m", "millstream_server.cli", "sql", sql, "-b", address]
+    printed = subprocess.check_output(
+        [*arguments, "--since", "2026-01-31 21:01"], env={**os.environ, "TZ": "Asia/Tokyo"}
+    )
+    assert json.loads(printed) == {"n": 60, "t": "2026-01-31T21:01:00+09:00"}
+
+
 def test_a_star_over_a_subquery_fetches_only_the_fields_of_the_subquery(rows, searches):
     assert rows("with t as (select max(bytes) from logs) select * from t") == [(REQUESTS - 1,)]
     assert [each["fields"] for each in searches] == [["bytes"]]
