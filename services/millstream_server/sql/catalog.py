@@ -32,12 +32,7 @@ class Selection:
 
     def text_columns(self, column: FieldColumn) -> list[str]:
         """Return the names under which the table also has the column's values as text."""
-        named = [name for name in column.text_names if folded(name) in self.named]
-        return named or ([column.text_name] if self.all_columns and column.tally.misfits else [])
-
-    def reads_typed(self, column: FieldColumn) -> bool:
-        """True if the statement reads the column itself, and not only its text."""
-        return self.all_columns or folded(column.name) in self.named
+        return [name for name in column.text_names if folded(name) in self.named]
 
     def is_named(self, column: FieldColumn) -> bool:
         """True if the statement names the column, or its text."""

@@ -1,9 +1,9 @@
 """The names and the types of the columns of the table ``logs``. No I/O.
 
-Brokers return every field as text, because most log formats have no types. A column gets the type
-that more than half of its values fit. The status codes ``200``, ``502`` and ``ok`` give a BIGINT
-column ``status``, in which ``ok`` is NULL. The column ``status:text`` has all three. Fractions are
-DECIMAL if only events have the field, and else DOUBLE.
+Brokers return every field as text, because most log formats have no types. A column gets the
+narrowest type that keeps all of its values. The status codes ``200`` and ``502`` give a BIGINT, but
+with ``ok`` the column is text. Fractions are DECIMAL if events have the field or if a DOUBLE would
+round them, and else DOUBLE.
 """
 
 import re
@@ -36,7 +36,8 @@ _OWN_PREFIX = "fields."
 _TEXT, _DECIMAL, _DOUBLE = "VARCHAR", "DECIMAL", "DOUBLE"
 _DECIMAL_DIGITS, _DOUBLE_DIGITS = 38, 15
 _SHORT_SCALE_MAX = 9
-# Access logs write these for a missing value, such as the upstream time of a static file.
+# Access logs write these for a missing value, such as the upstream time of a static file. In an
+# event, they are values.
 _NO_VALUE = ("-", "")
 # The values that fit each type, for both Python and RE2. A leading zero, or an exponent such as
 # that of 12e345, is more often part of an ID than of a number.
@@ -51,7 +52,8 @@ _VALUES_BY_TYPE = {
 }
 # The versions 1.1 and 1.10 differ, although the numbers do not.
 _VERSION_NAME = re.compile(r"(?:(?:^|[._-])(?i:version)|Version)$")
-_REMEMBERED_DECIMALS_MAX = 1_000
+# A column with more distinct fractions than this has measurements, and no labels such as 1.10.
+_LABELS_MAX = 1_000
 _ASCII_LOWER_CASE = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 
@@ -83,91 +85,94 @@ class ValueTally:
 
     total: int = 0
     fitting: Counter[str] = field(default_factory=Counter)
-    #: The number of values that are those of events.
-    of_events: int = 0
-    #: Two texts of the same number, such as 1.1 and 1.10, if the first decimals include any.
-    merged: tuple[str, str] | None = None
-    #: A value that fits a DOUBLE only without its last digits, if there is one.
-    rounded: str | None = None
-    _decimals: dict[Decimal, str] = field(default_factory=dict)
+    _has_events: bool = False
+    # A value fits a DOUBLE only without its last digits.
+    _rounds: bool = False
+    # The first distinct texts with a fraction.
+    _fractions: set[str] = field(default_factory=set)
     _whole_digits_max: int = 0
     _scales: set[int] = field(default_factory=set)
 
     def add(self, counts: Iterable[tuple[str, int]], *, of_events: bool = False) -> None:
         """Count values, each with its number of lines."""
         for text, count in counts:
-            if text in _NO_VALUE:
+            if text in _NO_VALUE and not of_events:
                 continue
             self.total += count
-            self.of_events += count if of_events else 0
+            self._has_events |= of_events
             for sql_type, values in _VALUES_BY_TYPE.items():
                 if values.fullmatch(text):
                     self.fitting[sql_type] += count
                     if sql_type == _DOUBLE:
                         self._add_double(text)
-                    elif sql_type == _DECIMAL and of_events:
+                    elif sql_type == _DECIMAL:
                         self._add_decimal(text)
 
     def _add_double(self, text: str) -> None:
-        if len(text) > _DOUBLE_DIGITS and self.rounded is None:
+        if len(text) > _DOUBLE_DIGITS and not self._rounds:
             shortest = repr(float(text))
-            if shortest != text and Decimal(shortest) != Decimal(text):
-                self.rounded = text
-        if "." in text and len(self._decimals) < _REMEMBERED_DECIMALS_MAX:
-            earlier = self._decimals.setdefault(Decimal(text), text)
-            if earlier != text:
-                self.merged = (earlier, text)
+            self._rounds = shortest != text and Decimal(shortest) != Decimal(text)
 
     def _add_decimal(self, text: str) -> None:
         whole, _, fraction = text.lstrip("-0").partition(".")
         self._whole_digits_max = max(self._whole_digits_max, len(whole))
         if fraction:
             self._scales.add(len(fraction))
+            if len(self._fractions) <= _LABELS_MAX:
+                self._fractions.add(text)
 
     @property
     def sql_type(self) -> str:
-        """The narrowest type that most values fit."""
+        """The narrowest type that keeps all values."""
         kind = self._kind
         return f"{kind}({_DECIMAL_DIGITS}, {max(self._scales)})" if kind == _DECIMAL else kind
 
     @property
     def is_text(self) -> bool:
-        """True if no other type fits most values."""
+        """True if no other type keeps all values."""
         return self._kind == _TEXT
 
     @property
-    def is_double(self) -> bool:
-        """True if the type may round."""
-        return self._kind == _DOUBLE
+    def is_decimal(self) -> bool:
+        """True if the type is a DECIMAL."""
+        return self._kind == _DECIMAL
 
     @property
-    def misfits(self) -> int:
-        """The number of values that do not fit ``sql_type``."""
-        return 0 if self.is_text else self.total - self.fitting[self._kind]
+    def is_mixed(self) -> bool:
+        """True if the column is text, although most of its values are numbers."""
+        numbers = max(self.fitting[_DECIMAL], self.fitting[_DOUBLE])
+        return self.is_text and 2 * numbers > self.total
 
     def typed(self, source: str) -> str:
         """Return the SQL that converts the text in the column ``source`` to ``sql_type``."""
         if self.is_text:
             return source
-        fits = f"regexp_full_match({source}, '{_VALUES_BY_TYPE[self._kind].pattern}')"
-        return f"CASE WHEN {fits} THEN TRY_CAST({source} AS {self.sql_type}) END"
+        has_value = f"{source} NOT IN {_NO_VALUE!r}"
+        return f"CASE WHEN {has_value} THEN CAST({source} AS {self.sql_type}) END"
 
     @property
     def _kind(self) -> str:
-        kinds = (kind for kind in _VALUES_BY_TYPE if kind != _DECIMAL or self._allows_decimal())
-        best = max(kinds, key=self.fitting.__getitem__)
-        return best if 2 * self.fitting[best] > self.total else _TEXT
+        if not self.total or self._merges_labels():
+            return _TEXT
+        kinds = [kind for kind in _VALUES_BY_TYPE if self.fitting[kind] == self.total]
+        if _DOUBLE in kinds and self._rounds:
+            kinds.remove(_DOUBLE)
+        if _DECIMAL in kinds:
+            fits = self._whole_digits_max + max(self._scales, default=0) <= _DECIMAL_DIGITS
+            if not fits or (_DOUBLE in kinds and self._prefers_double()):
+                kinds.remove(_DECIMAL)
+        return kinds[0] if kinds else _TEXT
 
-    def _allows_decimal(self) -> bool:
-        """Only events have DECIMAL columns. The fractions of log lines are always DOUBLE."""
-        if not self._scales or self.of_events < self.total:
-            return False
-        scale = max(self._scales)
-        # Computed doubles lose nothing as DOUBLE, and their products would overflow a DECIMAL.
-        are_doubles = scale > _SHORT_SCALE_MAX and len(self._scales) > 1 and not self.rounded
-        if are_doubles and self.fitting[_DOUBLE] >= self.fitting[_DECIMAL]:
-            return False
-        return self._whole_digits_max + scale <= _DECIMAL_DIGITS
+    def _merges_labels(self) -> bool:
+        """True if a number would make one value of two, such as the releases 1.1 and 1.10."""
+        texts = self._fractions
+        return len(texts) <= _LABELS_MAX and len(set(map(Decimal, texts))) < len(texts)
+
+    def _prefers_double(self) -> bool:
+        """The products of computed doubles, such as 0.30000000000000004, would overflow a DECIMAL.
+        Other fractions of events are amounts, whose sums must be exact."""
+        are_computed = len(self._scales) > 1 and max(self._scales) > _SHORT_SCALE_MAX
+        return are_computed or not self._has_events
 
 
 @dataclass

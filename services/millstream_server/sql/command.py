@@ -84,7 +84,8 @@ def sql(
     The table `logs` has a row for each line, and a column for each field. DuckDB runs on this
     machine, so narrow the lines with `--since` and `--query`, which the brokers apply first.
     Each topic is also a table, with the fields of its records, and `"TOPIC:latest"` has the latest
-    value of each key. Times and exit codes are those of `millstream search`. For example:
+    value of each key, whatever `--since` is. Times and exit codes are those of `millstream search`.
+    For example:
 
         millstream sql 'describe logs' --since 1h
         millstream sql 'select level, count(*) from logs group by 1' --since 1d
@@ -122,7 +123,7 @@ def sql(
                 "does not read; filter a topic with `where`"
             )
         text = topic_tables.create(since_ms, until_ms)
-        execution = Execution(session, database, text, since_ms, until_ms, topic_tables.columns)
+        execution = Execution(session, database, text, since_ms, until_ms, topic_tables)
         result = execution.run() if topic_tables.needs_logs else execution.run_without_logs()
         if result is not None:
             print_result(screen, result, form, rows_max)

@@ -30,6 +30,8 @@ from millstream_server.sql.event_levels import EventLevels
 
 #: DuckDB 1.5 reports a table such as ``logs.shop.eu`` with this, as an error of the binder.
 MISSING_CATALOG = 'Binder Error: Catalog "'
+#: A macro that converts a number to a DOUBLE, and keeps any other value.
+NUMBER_AS_DOUBLE = "millstream_number_as_double"
 
 _MEMORY_LIMIT = "1GB"
 # DuckDB needs more than 100 MB for each thread, which it cannot spill.
@@ -43,16 +45,18 @@ _TOPIC_ADVICE = (
     f"The tables are {TABLE} and the topics that `millstream topic list` shows. To read the lines "
     f"of several topics, select from {TABLE} and pass --topics NAME,NAME."
 )
+_CAST_ADVICE = (
+    "A column is text if a numeric type would lose any of its values. Write "
+    "try_cast(NAME as double) to use only its numbers."
+)
 _ADVICE = {
     "Table with name latest ": 'The latest values of a topic need quotes: from "TOPIC:latest"',
     "Catalog Error: Table with name": _TOPIC_ADVICE,
     MISSING_CATALOG: _TOPIC_ADVICE,
     "Out of Memory Error": f"DuckDB may use {_MEMORY_LIMIT}. Read fewer lines with --since or "
     "--query, or begin the SQL with: set memory_limit = '4GB';",
-    "VARCHAR": f"A column of {TABLE} is text unless most of its values are numbers, and that of a "
-    "topic unless all are numbers of at most 38 digits. "
-    "try_cast(NAME as double) selects its numbers.",
-    "Could not convert string": 'To compare a column of numbers with text, write "NAME:text".',
+    "VARCHAR": _CAST_ADVICE,
+    "Could not convert string": f"{_CAST_ADVICE} To compare numbers with text, write NAME::text.",
     "extension": "This command does not load DuckDB's extensions. Save a file with "
     "--format parquet, and open it in DuckDB.",
 }
@@ -86,6 +90,24 @@ class Database:
         tree: dict[str, Any] = json.loads(self._value("SELECT json_serialize_sql(?)", text))
         return None if tree["error"] or len(kinds) > 1 else tree
 
+    def statements(self, text: str) -> list[tuple[str, dict[str, Any] | None]]:
+        """Return the text of each statement, with its syntax tree if it is a plain query. Raises
+        duckdb.Error."""
+        if (tree := self.parse(text)) is not None:
+            return [(text, tree)]
+        found = [each.query for each in self._connection.extract_statements(text)]
+        if not all(each.strip() and each in text for each in found):  # DuckDB expands a PIVOT.
+            return [(text, None)]
+        return [(each, self.parse(each)) for each in dict.fromkeys(found)]
+
+    def is_valid(self, query: str) -> bool:
+        """True if DuckDB can bind a plain query to the present tables."""
+        try:
+            self.query(query)
+        except duckdb.Error:
+            return False
+        return True
+
     def text_of(self, tree: dict[str, Any]) -> str:
         """Return the SQL for a syntax tree. Raises duckdb.Error."""
         return str(self._value("SELECT json_deserialize_sql(?)", json.dumps(tree)))
@@ -102,7 +124,7 @@ class Database:
             column.tally = ValueTally()
         self._write(selection, hit_lists)
         for column, estimate in zip(selection.fields, estimates, strict=True):
-            if not column.tally.total and not estimate.misfits:
+            if not column.tally.total:
                 column.tally = estimate
         self._create_view(selection)
 
@@ -234,6 +256,7 @@ def open_database() -> Iterator[Database]:
             connection.execute("SET python_enable_replacements = false")
             # The file is written more than once, possibly within the resolution of its time.
             connection.execute("SET enable_external_file_cache = false")
+            connection.execute(f"CREATE MACRO {NUMBER_AS_DOUBLE}(x DOUBLE) AS x, (x) AS x")
             try:
                 with _interrupted_by_signals(connection):
                     yield Database(connection, Path(folder))

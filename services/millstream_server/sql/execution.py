@@ -4,7 +4,6 @@ The fields are listed first, so that a misspelt name fails before any line is tr
 """
 
 import re
-from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 import duckdb
@@ -16,12 +15,15 @@ from millstream_server.cli.commands.logs.rendering.notes import time_range
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.sql.catalog import Catalog, Selection
-from millstream_server.sql.columns import CORE_COLUMNS, DERIVED_FIELDS, FieldColumn, folded, quoted
+from millstream_server.sql.columns import CORE_COLUMNS, TABLE, FieldColumn, folded
 from millstream_server.sql.database import MISSING_CATALOG, Database
 from millstream_server.sql.event_levels import EVENT_LEVEL_FIELD
 from millstream_server.sql.level_order import with_level_order
 from millstream_server.sql.levels import with_level_conditions
+from millstream_server.sql.numbers import with_exact_numbers
 from millstream_server.sql.statement import needs_of, with_quoted_names
+from millstream_server.sql.topic_execution import TopicTables
+from millstream_server.sql.topics import is_logs, qualifiers
 
 # The brokers' limit for the fields that one request names.
 _NAMED_FIELDS_MAX = 100
@@ -32,15 +34,12 @@ _UNKNOWN_NAME = re.compile(
     r"(?: not found| does not| was not|$)",
     re.MULTILINE,
 )
-_INTERPOLATION = re.compile(
-    r"\b(median|mad|quantile_cont|percentile_cont)\s*\((?![^()]*::\s*double)", re.IGNORECASE
-)
 # Without such a column, DuckDB would return the name of its own user.
 _USER = "user"
 # The rules for levels go by the name of a column, and would also change the values of a topic.
-_PLAIN_LEVEL = (
-    "a topic also has a column level, so SQL compares and orders the levels of logs as plain text; "
-    "to select lines by severity, use --query 'level>=warning'"
+_TWO_LEVELS = (
+    "a topic also has a column level, so the levels of logs would be compared as plain text; "
+    "use --query 'level>=warning', or name the level of only one table, as in logs.level"
 )
 _MIXED_LEVELS = (
     "both log lines and events have a level, so the column is text that is ordered by severity, "
@@ -59,7 +58,7 @@ class Execution:
         text: str,
         since_ms: int | None,
         until_ms: int | None,
-        topic_columns: Collection[str],
+        topics: TopicTables,
     ) -> None:
         self._session = session
         self._database = database
@@ -69,9 +68,11 @@ class Execution:
         syntax_tree = database.parse(self._text)
         self._is_plain_query = syntax_tree is not None
         needs = needs_of(self._text, syntax_tree)
-        self._needs = replace(needs, aliases={*needs.aliases, *topic_columns})
+        self._own_aliases = needs.aliases
+        self._needs = replace(needs, aliases={*needs.aliases, *topics.columns})
         self._catalog = Catalog(self._needs)
-        self._topic_columns = topic_columns
+        self._topics = topics
+        self._qualifiers = qualifiers(syntax_tree)
         self._level_warnings: list[str] = []
 
     def run(self) -> duckdb.DuckDBPyRelation | None:
@@ -86,7 +87,7 @@ class Execution:
                 raise
             # Any other error may be due to an estimated type, so the real types decide.
             if name := self._unknown_name(error):
-                if not has_lines and not self._topic_columns:
+                if not has_lines and not self._topics.columns:
                     return None
                 raise UsageError(self._catalog.describe_unknown(name)) from error
         selection = self._catalog.selection()
@@ -106,32 +107,24 @@ class Execution:
         """Return the result of SQL that reads only topics, if it has one."""
         if self._is_plain_query and self._names_missing_user():
             raise UsageError(f"no record has the field {_USER}")
-        return self._finished(self._database.query(self._text))
+        return self._finished(self._database.query(self._with_exact_numbers(self._text, [])))
 
     def _finished(self, result: duckdb.DuckDBPyRelation | None) -> duckdb.DuckDBPyRelation | None:
-        """Remove the constraints from a description, and warn of a truncated quantile."""
+        """Remove the constraints from a description."""
         if result is None:
             return None
         if self._needs.is_description and "column_type" in result.columns:
             return result.project("column_name, column_type")
-        call = _INTERPOLATION.search(self._text)
-        if call and any(kind.id == "decimal" for kind in result.types):
-            self._session.screen.warn(
-                f"{call[1]} of a DECIMAL is truncated to its scale, so the middle of 0.1 and 0.2 "
-                "is 0.1; for more digits, cast the argument, as in price::double"
-            )
         return result
 
     def print_notes(self) -> None:
-        """Say which lines the result is about, and which values did not fit their columns."""
+        """Say which lines the result is about."""
         session, screen = self._session, self._session.screen
         if self._needs.is_description:
             screen.note(
-                "A query can also use @route, @duration_ms, @pattern and @bytes. If it reads only "
-                "events, their fractions are DECIMAL, and their level may be a number."
+                "A query can also use @route, @duration_ms, @pattern and @bytes. The types are "
+                "estimated from the most frequent values."
             )
-        else:
-            self._warn_of_changed_values()
         for warning in dict.fromkeys(self._level_warnings):
             screen.warn(warning)
         lines = counted(session.hits, "line")
@@ -197,7 +190,7 @@ class Execution:
     def _names_missing_user(self) -> bool:
         # In a topic, `order.user` may be a field of a struct.
         names = self._catalog.unknown_fields()
-        if self._topic_columns:
+        if self._topics.columns:
             names = [".".join(reference) for reference in self._catalog.unknown_references()]
         return _USER in map(folded, names) and _USER not in self._needs.aliases
 
@@ -238,47 +231,38 @@ class Execution:
     def _query(self, selection: Selection) -> duckdb.DuckDBPyRelation | None:
         # The quotes come first, because they keep a field such as `log.level` apart from `level`.
         text = self._quoted_text(selection)
-        events, warn = self._database.event_levels, self._level_warnings.append
-        if "level" in selection.fixed and "level" in self._topic_columns:
-            if "level" in selection.named and not events.are_alone:
-                warn(_PLAIN_LEVEL)
-        elif "level" in selection.fixed:
-            is_own = "level" in self._needs.aliases
-            text = with_level_conditions(text, warn, events, has_own_level=is_own)
-            if not events.are_alone:
-                text = with_level_order(text, self._database, warn)
-            if events.exist and events.has_severities and "level" in selection.named:
-                warn(_MIXED_LEVELS)
-        return self._database.query(text)
-
-    def _warn_of_changed_values(self) -> None:
-        selection, events = self._catalog.selection(), self._database.event_levels
+        events = self._database.event_levels
+        if "level" in selection.fixed:
+            owners = self._owners_of_level()
+            if owners == {TABLE}:
+                text = self._with_levels(text, selection)
+            elif TABLE in owners and self._with_levels(text, selection) != text:
+                raise UsageError(_TWO_LEVELS)
         columns = [*selection.fields, *[events.column] * events.are_alone]
-        for column in filter(selection.reads_typed, columns):
-            for warning in _changes_of(column, is_named=folded(column.name) in selection.named):
-                self._session.screen.warn(warning)
+        return self._database.query(self._with_exact_numbers(text, columns))
 
+    def _owners_of_level(self) -> set[str]:
+        """Return the tables whose column ``level`` the SQL may name. All topics count as one."""
+        if "level" not in self._topics.columns:
+            return {TABLE}
+        owners = set()
+        for *qualifier, name in self._needs.references:
+            if folded(name) == "level":
+                table = self._qualifiers.get(folded(".".join(qualifier)))
+                owners |= {TABLE, ""} if table is None else {TABLE if is_logs(table) else ""}
+        return owners
 
-def _changes_of(column: FieldColumn, *, is_named: bool) -> Iterator[str]:
-    """Yield a warning for each way in which a column's type changes its values."""
-    name, tally, text = column.name, column.tally, quoted(column.text_name)
-    if tally.misfits:
-        yield (
-            f"{name} is NULL in {counted(tally.misfits, 'line')} whose value is not a "
-            f"{tally.sql_type}; the column {text} has every value"
-        )
-    if tally.is_double and tally.rounded:
-        yield (
-            f"{name} is a DOUBLE, which rounds values such as {tally.rounded:.60}; the column "
-            f"{text} has every digit"
-        )
-    elif tally.is_double and 0 < tally.of_events < tally.total and name not in DERIVED_FIELDS:
-        yield (
-            f"{name} is a DOUBLE because log lines have it too, so a sum may round the decimals "
-            f"of events; use try_cast({text} as decimal(38, 9)), or select only their topics"
-        )
-    if tally.merged and is_named and not tally.is_text:
-        yield (
-            f"{name} is a {tally.sql_type}, so {' and '.join(tally.merged)} are the same value; "
-            f"the column {text} keeps them apart"
+    def _with_levels(self, text: str, selection: Selection) -> str:
+        events, warn = self._database.event_levels, self._level_warnings.append
+        is_own = "level" in self._own_aliases
+        text = with_level_conditions(text, warn, events, has_own_level=is_own)
+        if events.exist and events.has_severities and "level" in selection.named:
+            warn(_MIXED_LEVELS)
+        return text if events.are_alone else with_level_order(text, self._database)
+
+    def _with_exact_numbers(self, text: str, columns: list[FieldColumn]) -> str:
+        mixed = {folded(column.name) for column in columns if column.tally.is_mixed}
+        has_decimals = self._topics.has_decimals or any(each.tally.is_decimal for each in columns)
+        return with_exact_numbers(
+            text, self._database, mixed | self._topics.mixed_columns, has_decimals=has_decimals
         )

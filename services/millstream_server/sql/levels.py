@@ -123,7 +123,8 @@ def with_level_conditions(
 
 
 def _warning_of_plain_text(token: re.Match[str]) -> str | None:
-    """Return a warning if SQL will compare a level's name, or a pattern for it, as plain text."""
+    """Return a warning if SQL will compare a level's name, or a pattern for it, as plain text.
+    Raises UsageError if it would compare their order."""
     if re.search(r"(?<!\\)[a-z]", token["pattern"] or "") and "(?i)" not in token["pattern"]:
         return f"known levels are in upper case, so {token['pattern']} may not match them"
     literal, text = token[0], token.string
@@ -134,10 +135,12 @@ def _warning_of_plain_text(token: re.Match[str]) -> str | None:
     def is_beside(before: re.Pattern[str], after: re.Pattern[str]) -> bool:
         return bool(before.search(text, 0, token.start()) or after.match(text, token.end()))
 
+    if text.startswith("::", token.end()):
+        return None
     if is_beside(_ORDER_BEFORE, _ORDER_AFTER):
-        return (
-            f"{literal} is compared alphabetically; only the bare column compares by severity, "
-            f"as in level >= {literal}"
+        raise UsageError(
+            f"{literal} would be compared alphabetically; only the bare column compares by "
+            f"severity, as in level >= {literal}. To compare text, write {literal}::text"
         )
     if literal[1:-1].upper() != _NAMES[rank] and is_beside(_EQUALITY_BEFORE, _EQUALITY_AFTER):
         return f"{literal} is compared as plain text; if it means a level, write '{_NAMES[rank]}'"

@@ -1,16 +1,20 @@
 """Reads the topics that SQL uses as tables, with the user's permissions."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
+
+import pyarrow
 
 import millstream
 from millstream.shared.tables.record_columns import RECORD_COLUMNS, first_problem
+from millstream.shared.tables.shapes import MIXED_METADATA
 from millstream.shared.wording import counted
 from millstream_server.cli.commands.logs.rendering.notes import time_range
 from millstream_server.cli.commands.logs.session import SearchSession
+from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.sql.columns import folded
 from millstream_server.sql.database import Database
-from millstream_server.sql.statement import with_quoted_names
+from millstream_server.sql.statement import TOKEN, parts_of, with_quoted_names
 from millstream_server.sql.topics import TopicTable, is_logs, table_names, topic_tables
 
 
@@ -22,6 +26,9 @@ class TopicTables:
         self._notes: list[str] = []
         #: The folded names of all columns of the topics.
         self.columns: set[str] = set()
+        #: The folded names of the fields that are text because their values have no common type.
+        self.mixed_columns: set[str] = set()
+        self.has_decimals = False
         names = table_names(text, database.parse(with_quoted_names(text, RECORD_COLUMNS)))
         self.tables: list[TopicTable] = []
         if not all(map(is_logs, names)):
@@ -42,8 +49,10 @@ class TopicTables:
                 **self._session.invocation.client_options(),
             )
             self.columns.update(map(folded, reader.schema.names))
-            self._warn_of_similar_names(table, reader.schema.names)
-            batches = self._counted(table, reader, time_range(since_ms, until_ms))
+            self._check_spellings(table, reader.schema.names)
+            self._note_types(reader.schema)
+            range_text = time_range(None if table.is_latest else since_ms, until_ms)
+            batches = self._counted(table, reader, range_text)
             self._database.create_topic_table(table.name, reader.schema, batches)
         names = {folded(table.name) for table in self.tables}
         return with_quoted_names(self._text, names | self.columns)
@@ -54,14 +63,30 @@ class TopicTables:
             zone = "" if self.needs_logs else f" The time zone is {self._database.time_zone}."
             self._session.screen.note(" ".join(self._notes) + zone)
 
-    def _warn_of_similar_names(self, table: TopicTable, names: list[str]) -> None:
+    def _check_spellings(self, table: TopicTable, names: list[str]) -> None:
+        """SQL ignores case, so of the fields ``id`` and ``ID``, both names would mean the first."""
+        tokens = (found["name"] for found in TOKEN.finditer(self._text) if found["name"])
+        spelled = {part for token in tokens for part in parts_of(token)}
         first_names: dict[str, str] = {}
         for name in names:
-            if (first := first_names.setdefault(folded(name), name)) != name:
-                self._session.screen.warn(
-                    f"SQL ignores case, so {name} means the field {first} of {table.name}; "
+            if (first := first_names.setdefault(folded(name), name)) != name and name in spelled:
+                raise UsageError(
+                    f"SQL ignores case, so {name} would mean the field {first} of {table.name}; "
                     f"`describe` shows the column of {name}, which ends with a number"
                 )
+
+    def _note_types(self, fields: Iterable[Any]) -> None:
+        for field in fields:
+            kind = field.type
+            if field.metadata == MIXED_METADATA:
+                self.mixed_columns.add(folded(field.name))
+            self.has_decimals |= pyarrow.types.is_decimal(kind)
+            if pyarrow.types.is_map(kind):
+                self._note_types([kind.item_field])
+            elif pyarrow.types.is_list(kind):
+                self._note_types([kind.value_field])
+            elif pyarrow.types.is_struct(kind):
+                self._note_types(kind)
 
     def _counted(self, table: TopicTable, reader: Any, range_text: str) -> Iterator[Any]:
         count, errors, example = 0, 0, ""

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.sql.columns import TABLE, folded
-from millstream_server.sql.statement import TOKEN, parts_of
+from millstream_server.sql.statement import TOKEN, nodes_of, parts_of
 
 LATEST_SUFFIX = ":latest"
 
@@ -36,6 +36,12 @@ def table_names(text: str, syntax_tree: dict[str, Any] | None) -> list[str]:
 def is_logs(name: str) -> bool:
     """True if the name means the table of log lines, as it does with DuckDB's qualifiers."""
     return folded(name).removeprefix("memory.").removeprefix("main.") == TABLE
+
+
+def qualifiers(syntax_tree: dict[str, Any] | None) -> dict[str, str]:
+    """Return the table for each folded name that can stand before a column."""
+    tables = (node for node in nodes_of(syntax_tree) if node.get("type") == "BASE_TABLE")
+    return {folded(node["alias"] or node["table_name"]): node["table_name"] for node in tables}
 
 
 def _possible_tables(text: str) -> list[str]:

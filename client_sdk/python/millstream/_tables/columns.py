@@ -164,8 +164,8 @@ class Columns:
         values, key = self._shapes()
         kinds = pa.int32(), pa.int64(), _TIMESTAMP.type, key.type, headers_type(pa)
         own = zip(RECORD_COLUMNS, (*kinds, pa.bool_(), pa.string(), pa.binary()), strict=True)
-        kinds_of_fields = (field.shape.type for field in values.fields)
-        return pa.schema([*zip(_column_names(values), kinds_of_fields, strict=True), *own])
+        named = zip(values.fields, _column_names(values), strict=True)
+        return pa.schema([*(field.in_arrow(name) for field, name in named), *own])
 
     def numbers_as_text(self) -> list[str]:
         """Return the fields whose numbers are text, because no decimal has enough digits."""

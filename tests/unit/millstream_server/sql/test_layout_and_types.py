@@ -10,24 +10,29 @@ from millstream_server.sql.table import table_rows
 
 
 @pytest.mark.parametrize(
-    ("values", "sql_type", "misfits"),
+    ("values", "sql_type", "is_mixed"),
     [
-        (["1", "-2"], "BIGINT", 0),
-        (["1", "2.5", "1e-05"], "DOUBLE", 0),
-        (["1", "9" * 20], "HUGEINT", 0),
-        (["0.5", "1.5", "9" * 17], "DOUBLE", 1),
-        (["true", "false"], "BOOLEAN", 0),
-        (["-", "-", "", "0.5"], "DOUBLE", 0),
-        (["200", "502", "ok"], "BIGINT", 1),
-        (["200", "ok"], "VARCHAR", 0),
-        (["007", "12e345", "1"], "VARCHAR", 0),
-        ([], "VARCHAR", 0),
+        (["1", "-2"], "BIGINT", False),
+        (["1", "2.5", "1e-05"], "DOUBLE", False),
+        (["1", "9" * 20], "HUGEINT", False),
+        (["0.5", "1.5", "9" * 17], "DECIMAL(38, 1)", False),
+        (["0.5", "0.12345678901234567891"], "DECIMAL(38, 20)", False),
+        (["1e-05", "0.12345678901234567891"], "VARCHAR", True),
+        (["true", "false"], "BOOLEAN", False),
+        (["true", "false", "unknown"], "VARCHAR", False),
+        (["-", "-", "", "0.5"], "DOUBLE", False),
+        (["200", "502", "ok"], "VARCHAR", True),
+        (["200", "ok"], "VARCHAR", False),
+        (["1.1", "1.10"], "VARCHAR", True),
+        (["0.50", *(f"{n}.5" for n in range(1000))], "DOUBLE", False),
+        (["007", "12e345", "1"], "VARCHAR", False),
+        ([], "VARCHAR", False),
     ],
 )
-def test_a_column_has_the_type_that_most_values_fit_without_loss(values, sql_type, misfits):
+def test_a_column_has_the_narrowest_type_that_keeps_all_values(values, sql_type, is_mixed):
     tally = ValueTally()
     tally.add((value, 1) for value in values)
-    assert (tally.sql_type, tally.misfits) == (sql_type, misfits)
+    assert (tally.sql_type, tally.is_mixed) == (sql_type, is_mixed)
 
 
 @pytest.mark.parametrize(
@@ -41,12 +46,13 @@ def test_a_column_has_the_type_that_most_values_fit_without_loss(values, sql_typ
         (["9" * 37 + ".25"], "VARCHAR"),
         (["0.5", "0.30000000000000004"], "DOUBLE"),
         (["0.5", "1e-05"], "DOUBLE"),
+        (["0.5", "1.5", "-"], "VARCHAR"),
     ],
 )
 def test_the_fractions_of_events_are_decimals_unless_they_are_computed_doubles(values, sql_type):
     tally = ValueTally()
     tally.add(((value, 1) for value in values), of_events=True)
-    assert (tally.sql_type, tally.misfits) == (sql_type, 0)
+    assert tally.sql_type == sql_type
 
 
 def lines(rows, width, *, clips=True):

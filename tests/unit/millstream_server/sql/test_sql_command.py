@@ -56,6 +56,8 @@ def address():
             for text in ("1.1", "1.10"):
                 names = ("version", "app.version", "apiVersion", "conversion")
                 producer.send("versions", json.dumps(dict.fromkeys(names, text)), partition=0)
+            for ref in ("101", "102", "99", "A-7", "B-9"):
+                producer.send("paid", json.dumps({"message": "paid", "order_ref": ref}))
             frequent = {f"field{n}": n for n in range(1100)}
             for line in (frequent, frequent, {"rare": 5}):
                 producer.send("wide", json.dumps(line), partition=0)
@@ -110,7 +112,7 @@ def searches(monkeypatch):
         ("select count(*) from logs", [(REQUESTS + 3,)]),
         (
             "select @route, sum(bytes), quantile_cont(upstream, 0.5), any_value(level) "
-            "from logs where status >= 500 group by 1",
+            "from logs where try_cast(status as double) >= 500 group by 1",
             [("/cart/<*>", sum(range(0, REQUESTS, 10)), 145.5, "ERROR")],
         ),
         ("select count(distinct @pattern) from logs where topic = 'logs.nginx'", [(1,)]),
@@ -181,7 +183,8 @@ def test_describe_has_the_columns_of_a_star_and_transfers_no_line(run, rows, sea
     types = dict(rows("describe logs"))
     assert not searches
     assert types["time"] == "TIMESTAMP WITH TIME ZONE"
-    assert [types[name] for name in ("status", "upstream", "zip")] == [
+    assert [types[name] for name in ("status", "userId", "upstream", "zip")] == [
+        "VARCHAR",
         "BIGINT",
         "DOUBLE",
         "VARCHAR",
@@ -232,9 +235,6 @@ def test_a_condition_on_an_alias_named_level_finds_its_values(rows, name, other,
         ("level = 'eror'", "'eror' is not a known level"),
         ("level >= 'eror'", "'eror' is not a level; the levels are TRACE"),
         ("level ~ 'err.*'", "levels are in upper case"),
-        ("coalesce(level, 'info') >= 'warning'", "is compared alphabetically"),
-        ("'warning' <= (level)", "is compared alphabetically"),
-        ("(level) between 'info' and 'error'", "is compared alphabetically"),
         ("case level when 'warn' then true end", "write 'WARNING'"),
         ("trim(level) in ('error', 'warn')", "write 'WARNING'"),
     ],
@@ -259,6 +259,9 @@ def test_a_condition_that_may_miss_the_intended_levels_is_reported(run, conditio
             [-7, -5, -4, None],
         ),
         ("select arg_max(lower(level), level) from logs", ["error"]),
+        ("set threads = 1; select max(level) from logs;", ["ERROR"]),
+        ("select max(level::text) from logs", ["WARNING"]),
+        ("select count(*) from logs where trim(level) > 'warn'::text", [1]),
         ("select min_by(level, level) from logs", ["INFO"]),
         ("select first(level order by level) from logs", ["INFO"]),
         ("select max(level) from (select 2 * length(level) as level from logs)", [14]),
@@ -288,28 +291,27 @@ def test_the_worst_level_keeps_the_name_of_its_column(run):
 
 
 @pytest.mark.parametrize(
-    "sql", ["select 1; select max(level)", "create table t as select min(level)"]
-)
-def test_an_alphabetical_order_of_levels_is_reported(run, sql):
-    assert "ordered alphabetically" in run(f"{sql} from logs")[2]
-
-
-@pytest.mark.parametrize(
-    ("sql", "warning_count"),
+    ("sql", "fails"),
     [
-        ("select * from (select level, service from logs) order by 1", 1),
-        ("select * from (select level, service from logs) order by 2", 0),
-        ("select * from (select level from logs) order by all", 1),
-        ("select level from logs union select level from logs order by 1", 1),
-        ("select greatest(level, 'INFO') from logs", 1),
-        ("select level.max() from logs", 1),
-        ("select level.max(), max(level, 2) from logs", 1),
-        ("select arg_max(level, bytes), max(level) from logs", 0),
+        ("create table t as select min(level) from logs", True),
+        ("create table t as select min(level::text) from logs", False),
+        ("select * from (select level, service from logs) order by 1", True),
+        ("select * from (select level, service from logs) order by 2", False),
+        ("select * from (select level from logs) order by all", True),
+        ("select level from logs union select level from logs order by 1", True),
+        ("select greatest(level, 'INFO') from logs", True),
+        ("select level.max() from logs", True),
+        ("select level.max(), max(level, 2) from logs", True),
+        ("select arg_max(level, bytes), max(level) from logs", False),
+        ("from logs where coalesce(level, 'info') >= 'warning'", True),
+        ("from logs where 'warning' <= (level)", True),
+        ("from logs where (level) between 'info' and 'error'", True),
     ],
 )
-def test_an_order_that_is_not_rewritten_is_reported_only_for_levels(run, sql, warning_count):
-    code, _, err = run(sql)
-    assert (code, err.count("ordered alphabetically")) == (0, warning_count)
+def test_sql_fails_instead_of_ordering_levels_alphabetically(run, sql, fails):
+    code, out, err = run(sql)
+    assert (code, "alphabetically" in err) == (2 if fails else 0, fails)
+    assert not (fails and out)
 
 
 def test_a_level_name_that_plain_text_matches_causes_no_warning(run):
@@ -325,20 +327,55 @@ def test_a_result_of_several_batches_has_one_header(run, monkeypatch, form):
     assert out.count(b"rest") == 1
 
 
-def test_a_value_of_another_type_is_reported_and_kept_as_text(run, rows):
-    _, _, err = run("select avg(status), avg(upstream) from logs")
-    assert "status is NULL in 1 line whose value is not a BIGINT" in err
-    assert "upstream" not in err
-    assert rows('select "status:text", status from logs where paid') == [("ok", None)]
+@pytest.mark.parametrize(
+    ("sql", "expected"),
+    [
+        ("select count(distinct order_ref) from logs", [(5,)]),
+        ("select count(*) from logs where order_ref = 'A-7'", [(1,)]),
+        ("select sum(try_cast(order_ref as double)) from logs", [(302,)]),
+        ("select max(order_ref::text) from logs", [("B-9",)]),
+        ('select min("order_ref:text") from logs', [("101",)]),
+        ("select order_ref from logs where order_ref like '1%' order by 1", [("101",), ("102",)]),
+        ("select max(order_ref) from (select length(order_ref) order_ref from logs)", [(3,)]),
+        ("select try_cast(order_ref as int) order_ref from logs order by 1 limit 1", [(99,)]),
+    ],
+)
+def test_a_mixed_column_keeps_every_value(rows, sql, expected):
+    assert rows(sql, "-t", "paid") == expected
 
 
-def test_versions_remain_text_and_other_merged_decimals_are_reported(run, rows):
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "select sum(order_ref) from logs",
+        "select order_ref + 1 from logs",
+        "from logs where order_ref > 100",
+        "from logs where order_ref = 101",
+        "select max(order_ref) from logs",
+        "select max(order_ref) as order_ref from logs",
+        "select count(*) as order_ref, max(order_ref) from logs",
+        "with t as (from logs) select max(order_ref) from t",
+        "select order_ref.min() from logs",
+        "select median(l.order_ref) from logs l",
+        "select percentile_disc(0.5) within group (order by order_ref) from logs",
+        "select arg_max(message, order_ref) from logs",
+        "select max(n) from (select order_ref n from logs)",
+        "select order_ref n from logs order by n desc limit 1",
+        "from logs order by order_ref desc limit 1",
+        "select rank() over (order by order_ref) from logs",
+        "set threads = 1; select max(order_ref) from logs",
+        "create table t as select max(order_ref) from logs; from t",
+    ],
+)
+def test_arithmetic_on_a_mixed_column_fails_and_names_the_cast(run, sql):
+    code, out, err = run(sql, "-t", "paid")
+    assert (code, out) == (2, b"")
+    assert re.search(r"try_cast\(\w+ as double\)", err)
+
+
+def test_versions_and_fractions_that_a_number_would_merge_remain_text(rows):
     sql = "select version, app.version, apiVersion, conversion from logs order by 1"
-    assert rows(sql, "-t", "versions") == [
-        ("1.1", "1.1", "1.1", 1.1),
-        ("1.10", "1.10", "1.10", 1.1),
-    ]
-    assert "conversion is a DOUBLE, so 1.1 and 1.10 are the same" in run(sql, "-t", "versions")[2]
+    assert rows(sql, "-t", "versions") == [("1.1",) * 4, ("1.10",) * 4]
 
 
 def test_a_field_that_the_listing_omits_can_be_named(run, rows):

@@ -215,6 +215,8 @@ def _shape(place: Place) -> Shape:
         return (place.numbers | shapes.Numbers(fit_long=kinds == {int})).shape
     if kinds == {str}:
         return place.format
+    if kinds & NUMBER_KINDS:
+        return shapes.MIXED
     return shapes.BOOLEAN if kinds == {bool} else shapes.TEXT if kinds else shapes.NULL
 
 

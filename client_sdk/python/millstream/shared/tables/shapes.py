@@ -64,6 +64,12 @@ class Field:
     #: The record or message that declares the field. The default applies only to that one.
     owner: str = ""
 
+    def in_arrow(self, name: str) -> Any:
+        """Return the ``pyarrow.Field``, under this name."""
+        return pa.field(
+            name, self.shape.type, metadata=MIXED_METADATA if self.shape == MIXED else None
+        )
+
 
 @dataclass(frozen=True, eq=False)
 class Struct:
@@ -76,7 +82,7 @@ class Struct:
     @cached_property
     def type(self) -> Any:
         """The Arrow type."""
-        return pa.struct([(field.name, field.shape.type) for field in self.fields])
+        return pa.struct([field.in_arrow(field.name) for field in self.fields])
 
     @cached_property
     def by_name(self) -> dict[str, Field]:
@@ -121,6 +127,8 @@ BYTES = Scalar(pa.binary())
 TEXT = Scalar(pa.string())
 #: Text for values without a common type. Those that are not strings are JSON.
 MIXED = Scalar(pa.string(), is_mixed=True)
+#: Marks the Arrow field of such text, whose order is not that of its numbers.
+MIXED_METADATA = {b"millstream.mixed": b"true"}
 ENUM = Scalar(pa.dictionary(pa.int32(), pa.string()))
 UUID = Scalar(pa.uuid())
 DATE = Scalar(pa.date32())
