@@ -222,7 +222,7 @@ def test_an_export_has_only_the_committed_records(shell: Shell):
             code, out, err = shell.run("consume", "exported", "-e", "--format", "jsonl")
     assert code == 0
     assert [json.loads(line)["value"] for line in out.splitlines()] == ["committed"]
-    assert "an open transaction holds back the records from offset 4" in err
+    assert not err
 
 
 @pytest.mark.full

@@ -18,6 +18,7 @@ from millstream import (
     AsyncConsumer,
     Consumer,
     Digits,
+    IncompleteReadError,
     InvalidRequestError,
     NewTopic,
     Producer,
@@ -36,6 +37,7 @@ from millstream import (
 from millstream._tables import lookups
 from millstream.record.schema_ids import prefix
 from millstream.testing import Cluster
+from millstream_server.broker.replicas import transaction_waits
 from millstream_server.cli.main import main
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -172,21 +174,45 @@ def test_only_committed_records_are_read_and_a_bad_one_is_reported(client, caplo
     assert "1 of the values of payments could not be decoded" in caplog.text
 
 
-def test_a_table_warns_if_an_open_transaction_hides_some_of_its_records(client, sql, caplog):
+def test_a_table_fails_if_an_open_transaction_hides_finished_records(client, sql, monkeypatch):
+    monkeypatch.setattr(transaction_waits, "WAIT_MS", 50)
     with Producer(**client) as plain, Producer(transactional_id="stuck", **client) as stuck:
         plain.send_and_wait("held", b'{"n":1}', partition=0)
-        stuck.init_transactions()
         stuck.begin_transaction()
         stuck.send_and_wait("held", b'{"n":2}', partition=0)
+        assert len(read_table("held", **client)) == 1
         plain.send_and_wait("held", b'{"n":3}', partition=0)
         assert len(read_table("held", offsets=range(1), **client)) == 1
-        assert "open transaction" not in caplog.text
-        assert len(read_table("held", **client)) == 1
-        assert "an open transaction holds back the records from held:0@1" in caplog.text
-        caplog.clear()
-        assert rows_of(sql("select count(*) from held")) == [(1,)]
-        assert "open transaction" in caplog.text
+        message = "transaction `stuck` hides the records of `held:0` from offset 1"
+        with pytest.raises(IncompleteReadError, match=message):
+            read_table("held", **client)
+        for words in (["from held"], ['from "held:latest"'], ["from logs", "-t", "held"]):
+            code, _, err = sql(*words)
+            assert (code, message in err) == (2, True)
         stuck.commit_transaction()
+
+
+def test_the_latest_values_are_those_at_the_end_of_the_range_whatever_its_start(client, sql):
+    with Producer(**client) as producer:
+        for day, key, city in ((1, "a", "Oslo"), (2, "b", "Rome"), (4, "b", "Bonn")):
+            time_ms = NOON_MS + day * 86_400_000
+            producer.send("movers", json.dumps({"city": city}), key, timestamp_ms=time_ms)
+    query = 'select city from "movers:latest" order by @key'
+    for name, cities in (("since", ["Oslo", "Bonn"]), ("until", ["Oslo", "Rome"])):
+        time = "2026-02-03T12:00Z"
+        table = read_table("movers", latest=True, **{name: time}, **client).sort_by("@key")
+        assert table["city"].to_pylist() == cities
+        assert rows_of(sql(query, f"--{name}", time)) == [(city,) for city in cities]
+
+
+def test_a_mixed_field_of_a_topic_is_not_sorted_as_text(client, sql):
+    with Producer(**client) as producer:
+        for n in (9, 10, "none"):
+            producer.send("sizes", json.dumps({"n": n, "items": [{"m": n}]}))
+    assert rows_of(sql("select count(distinct n) from sizes")) == [(3,)]
+    for value in ("sum(n)", "max(n)", "median(item.m)"):
+        code, _, err = sql(f"select {value} from sizes, unnest(items) t(item)")
+        assert (code, "try_cast(" in err) == (2, True)
 
 
 def test_large_json_numbers_add_up_exactly_or_are_text_with_a_warning(client, sql, caplog):
@@ -195,7 +221,7 @@ def test_large_json_numbers_add_up_exactly_or_are_text_with_a_warning(client, sq
             producer.send("amounts", value, partition=0)
     assert rows_of(sql("select sum(n) from amounts")) == [(Decimal("9007199254740993.1"),)]
     assert "the numbers in far of amounts are text" in caplog.text
-    assert "numbers of at most 38 digits" in sql("select sum(far) from amounts")[2]
+    assert "try_cast(NAME as double)" in sql("select sum(far) from amounts")[2]
 
 
 def test_the_documented_data_frame_keeps_a_nullable_long(client):
@@ -384,13 +410,16 @@ def test_a_written_level_is_a_number_if_its_values_are(sql):
 def test_the_level_of_a_topic_is_no_severity_even_in_a_join_with_logs(sql):
     _, out, err = sql("select max(c.level) as last from logs, courses c")
     assert json.loads(out) == {"last": "info"}
-    assert "as plain text" in err
+    assert "level" not in err
+    assert rows_of(sql("select max(l.level) from logs l, courses")) == [("ERROR",)]
+    code, _, err = sql("select max(l.level), max(c.level) from logs l, courses c")
+    assert (code, "as plain text" in err) == (2, True)
 
 
-def test_sql_warns_of_fields_that_differ_only_in_case(sql):
-    _, out, err = sql("select id, id_1 from cases")
-    assert list(json.loads(out).values()) == [1, 2]
-    assert "ID means the field id of cases" in err
+def test_sql_does_not_take_a_field_for_one_that_differs_only_in_case(sql):
+    assert rows_of(sql("select id, ID_1 from cases")) == [(1, 2)]
+    code, _, err = sql("select ID from cases")
+    assert (code, "ID would mean the field id of cases" in err) == (2, True)
 
 
 def test_sql_applies_the_time_range_and_rejects_what_it_would_ignore(sql):
@@ -443,33 +472,34 @@ def rows_of(result):
 def test_logs_has_every_digit_of_the_decimals_of_events(sql):
     result = sql("select sum(fee), max(fee) from logs", "-t", "fees,parcels")
     assert rows_of(result) == [(Decimal("12345678901234567891.86"), Decimal(LARGE_FEE))]
-    assert "DOUBLE" not in result[2]
+
+
+def test_logs_has_every_digit_of_the_fractions_of_log_lines(sql):
+    result = sql("select max(ratio), sum(fee) from logs", "-t", "logs_of_fees,fees")
+    assert rows_of(result) == [(Decimal(LONG_RATIO), Decimal("12345678901234567891.61"))]
 
 
 @pytest.mark.parametrize(
-    ("columns", "topics", "warning"),
+    "value",
     [
-        ("max(ratio)", "logs_of_fees", f"rounds values such as {LONG_RATIO};"),
-        ("*", "logs_of_fees", '"ratio:text" has every digit'),
-        ("sum(fee)", "logs_of_fees,parcels", "because log lines have it too"),
-        ('sum(fee), max("ratio:text")', "logs_of_fees", None),
+        "median(price)",
+        "price.median()",
+        "median(distinct price) filter (price > 0)",
+        "quantile_cont(price, 0.5) over (order by price rows between 1 preceding and 1 following)",
+        "percentile_cont(0.5) within group (order by price desc)",
     ],
 )
-def test_logs_warns_if_a_double_loses_digits(sql, columns, topics, warning):
-    code, _, err = sql(f"select {columns} from logs", "-t", topics)
-    assert (code, err.count("is a DOUBLE")) == (0, bool(warning))
-    assert (warning or "") in err
+def test_a_quantile_of_decimals_is_not_truncated(sql, value):
+    prices = "(select distinct unnest([0.5, 1.0]) price from parcels)"
+    for prefix_sql in ("", "set threads = 1; "):
+        code, out, err = sql(f"{prefix_sql}select {value} from {prices} limit 1")
+        [(name, median)] = json.loads(out).items()
+        assert (code, median, "millstream" in name) == (0, 0.75, False), err
 
 
-def test_the_fractions_of_log_lines_are_doubles_whose_text_is_exact(sql):
-    result = sql('select typeof(ratio), "ratio:text" from logs', "-t", "logs_of_fees")
-    assert rows_of(result) == [("DOUBLE", LONG_RATIO)]
-
-
-@pytest.mark.parametrize(("argument", "warns"), [("fee", True), ("fee::double", False)])
-def test_sql_warns_that_the_median_of_decimals_is_truncated(sql, argument, warns):
-    code, _, err = sql(f"select median({argument}), sum(fee) from parcels")
-    assert (code, "is truncated" in err) == (0, warns)
+def test_a_quantile_that_cannot_be_rewritten_needs_a_cast(sql):
+    query = "create table t as select median({}) from parcels; from t"
+    assert [sql(query.format(value))[0] for value in ("fee", "fee::double")] == [2, 0]
 
 
 @pytest.mark.parametrize("topics", ["grades", "grades,logs_of_grades", "tanks"])

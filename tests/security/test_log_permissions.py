@@ -178,3 +178,20 @@ def test_sql_sees_only_readable_topics_and_says_that_others_are_left_out(run, na
     assert (code, out) == (0, '{"topic":"logs.shop"}\n')
     assert "Some log topics are left out" in err
     assert run("sql 'describe logs' --topics logs.secret", narrow)[:2] == (2, "")
+
+
+def test_only_a_reader_who_may_describe_a_blocking_transaction_learns_its_id(secured, run):
+    secured.create_topic("held")
+    reader = secured.token("held-reader", ("READ", "topic:held"))
+    settings = {"bootstrap_servers": secured.addresses, "token": secured.admin_token}
+    with (
+        millstream.Producer(transactional_id="payroll", **settings) as stuck,
+        millstream.Producer(**settings) as plain,
+    ):
+        stuck.begin_transaction()
+        stuck.send_and_wait("held", "open", partition=0)
+        plain.send_and_wait("held", "finished", partition=0)
+        for command in ("search held", "consume held -e"):
+            assert "the open transaction `payroll` hides" in run(command)[2]
+            assert "the open transaction of producer " in run(command, reader)[2]
+        stuck.abort_transaction()

@@ -96,7 +96,6 @@ def _warnings(progress: SearchProgress, has_hits: bool) -> Iterator[str]:
     for failure in progress.failures:
         reason = failure.message or failure.error
         partitions_by_reason[reason].append(f"{failure.topic}:{failure.partition}")
-    yield from progress.transaction_hints
     yield from progress.warnings
     for reason, partitions in partitions_by_reason.items():
         names = ", ".join(partitions[:_NAMED_PARTITIONS_MAX])

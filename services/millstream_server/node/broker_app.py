@@ -288,6 +288,7 @@ class BrokerApp:
             context.disk.note_first_usage(self._first_usage)
         self.replicas = Replicas(context)
         coordinators = TransactionCoordinators(cluster, self._dial)
+        self.replicas.transaction_waits.coordinators = coordinators
         self._joins = TransactionJoiner(context, coordinators)
         self._required_schemas = RequiredSchemas(cluster)
         self.appender = Appender(self.replicas, self._joins, self.policies, self._required_schemas)

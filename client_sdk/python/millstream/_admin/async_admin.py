@@ -561,13 +561,21 @@ class AsyncAdmin:
         positions: Mapping[TopicPartition, OffsetSpec | datetime | timedelta | str],
         *,
         isolation_level: str = "read_uncommitted",
+        wait_for_transactions: bool = False,
     ) -> dict[TopicPartition, OffsetInfo]:
         """Look up offsets. Raises UnknownTopicError or UnknownPartitionError.
 
         With "read_committed", the latest offset is the last stable offset, where the oldest open
-        transaction starts, and no lookup goes beyond it.
+        transaction starts, and no lookup goes beyond it. If that transaction hides finished
+        records, ``wait_for_transactions`` waits up to five seconds for them, and then sets
+        ``OffsetInfo.incomplete``.
         """
-        return await _offsets.list_offsets(self._operation(), positions, isolation_level)
+        return await _offsets.list_offsets(
+            self._operation(),
+            positions,
+            isolation_level,
+            wait_for_transactions=wait_for_transactions,
+        )
 
     async def list_readers(self, topics: Iterable[str] = ()) -> TopicReaders:
         """Return the consumer groups and the queues that read the given topics, or any topic.

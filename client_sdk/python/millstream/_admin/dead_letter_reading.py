@@ -14,9 +14,10 @@ from millstream._admin.types import OffsetSpec
 from millstream._client.config import ClientConfig, common_settings
 from millstream._client.offsets import TopicPartition
 from millstream._consumer.async_consumer import AsyncConsumer
-from millstream._errors import DeadLetterError, InvalidRequestError
+from millstream._errors import DeadLetterError, IncompleteReadError, InvalidRequestError
 from millstream._fetch.records import ConsumerRecord
 from millstream.shared.untraced import untraced
+from millstream.shared.wording import incomplete_read
 
 _POLL_MS = 250
 _PORTION_RECORDS_MAX = 500
@@ -60,8 +61,9 @@ class DeadLetterReader:
                 f"cannot read the dead letters of {queue.group_id}: this needs READ on their topic"
             )
         left = limit
+        unread, hidden = await self._unread_offsets(queue)
         async with self._consumer() as consumer:
-            for place, offsets in (await self._unread_offsets(queue)).items():
+            for place, offsets in unread.items():
                 selection = Selection(queue.group_id, backlogs[place.topic], place, source_topic)
                 while offsets:
                     records, next_offset = await _read(consumer, place, offsets, self.timeout_ms)
@@ -73,12 +75,15 @@ class DeadLetterReader:
                                 return
                             left -= len(portion.letters)
                         yield portion
+        if hidden:
+            raise IncompleteReadError(incomplete_read("the list of dead letters", hidden))
 
     async def original_of(self, letter: DeadLetter) -> ConsumerRecord:
         """Read the record that a withheld letter stands for. Raises MillstreamError."""
         place = TopicPartition(letter.source_topic, letter.source_partition or 0)
         offset = letter.source_offset or 0
-        if offset in (await self._offsets_from({place: 0}))[place]:
+        readable, _ = await self._offsets_from({place: 0}, to_the_end=False)
+        if offset in readable[place]:
             async with self._consumer() as consumer:
                 found, _ = await _read(consumer, place, range(offset, offset + 1), self.timeout_ms)
             if found and found[0].timestamp_ms == letter.original_timestamp_ms:
@@ -93,26 +98,32 @@ class DeadLetterReader:
         config = {**self.settings, **own, **self.overrides}
         return untraced(AsyncConsumer.from_config(config, enable_auto_commit=False))
 
-    async def _unread_offsets(self, queue: QueueInfo) -> dict[TopicPartition, range]:
+    async def _unread_offsets(
+        self, queue: QueueInfo
+    ) -> tuple[dict[TopicPartition, range], list[str]]:
         retried = {
             TopicPartition(backlog.topic, number): offset
             for backlog in queue.dead_letter_backlogs
             for number, offset in enumerate(backlog.next_offsets)
         }
-        return await self._offsets_from(retried)
+        return await self._offsets_from(retried, to_the_end=True)
 
     async def _offsets_from(
-        self, firsts: Mapping[TopicPartition, int]
-    ) -> dict[TopicPartition, range]:
-        """Return the readable offsets of some partitions, from these offsets on."""
-        starts, ends = [
-            await list_offsets(self.operation(), dict.fromkeys(firsts, spec), _COMMITTED)
-            for spec in (OffsetSpec.earliest(), OffsetSpec.latest())
-        ]
-        return {
+        self, firsts: Mapping[TopicPartition, int], *, to_the_end: bool
+    ) -> tuple[dict[TopicPartition, range], list[str]]:
+        """Return the readable offsets of some partitions, from these offsets on, and the messages
+        about open transactions that hide finished records."""
+        latest = dict.fromkeys(firsts, OffsetSpec.latest())
+        ends = await list_offsets(
+            self.operation(), latest, _COMMITTED, wait_for_transactions=to_the_end
+        )
+        earliest = dict.fromkeys(firsts, OffsetSpec.earliest())
+        starts = await list_offsets(self.operation(), earliest, _COMMITTED)
+        readable = {
             place: range(max(offset, starts[place].offset or 0), ends[place].offset or 0)
             for place, offset in firsts.items()
         }
+        return readable, [end.incomplete for end in ends.values() if end.incomplete]
 
 
 async def _read(

@@ -50,6 +50,8 @@ async def list_offsets(
     operation: Operation,
     wanted: Mapping[TopicPartition, OffsetSpec | Time],
     isolation_level: str = "read_uncommitted",
+    *,
+    wait_for_transactions: bool = False,
 ) -> dict[TopicPartition, OffsetInfo]:
     """Look up offsets, and retry temporary failures."""
     if isolation_level not in _ISOLATION_LEVELS:
@@ -72,6 +74,7 @@ async def list_offsets(
                     for (topic, number), spec in missing.items()
                 ],
                 isolation_level=_ISOLATION_LEVELS[isolation_level],
+                wait_for_transactions=wait_for_transactions,
             ),
         )
         failures: dict[TopicPartition, MillstreamError] = {}
@@ -84,6 +87,7 @@ async def list_offsets(
                     entry.offset if entry.HasField("offset") else None,
                     entry.timestamp_ms if entry.HasField("timestamp_ms") else None,
                     entry.leader_epoch,
+                    entry.incomplete,
                 )
         if attempt == _ATTEMPTS - 1 or not all(map(_is_temporary, failures.values())):
             raise_failures(failures)

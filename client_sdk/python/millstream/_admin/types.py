@@ -266,3 +266,5 @@ class OffsetInfo:
     offset: int | None
     timestamp_ms: int | None
     leader_epoch: int
+    #: With ``wait_for_transactions``, names the open transaction that still hides finished records.
+    incomplete: str = ""

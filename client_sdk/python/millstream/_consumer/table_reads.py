@@ -6,17 +6,20 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
+from millstream._admin.sync_admin import Admin
+from millstream._admin.types import OffsetSpec
 from millstream._client.clock import Real
 from millstream._client.moments import Time, epoch_ms
 from millstream._client.offsets import TopicPartition
 from millstream._client.options import ClientOptions
 from millstream._consumer.sync_consumer import Consumer
-from millstream._errors import InvalidRequestError, TimedOutError
+from millstream._errors import IncompleteReadError, InvalidRequestError, TimedOutError
 from millstream._fetch.arrow import import_arrow
 from millstream._loggers import get_logger
 from millstream._tables import lookups
 from millstream._tables.selection import Offsets, Selection, offsets_by_partition
 from millstream._typed.topic import Topic, topic_name
+from millstream.shared.wording import incomplete_read
 
 if TYPE_CHECKING:
     from millstream._tables.columns import Columns
@@ -58,7 +61,7 @@ def read_table(
     warning is logged. A time outside the years 1 to 9999 is null, and is reported in the same way.
     So is a long that a promotion to a double rounds. A decimal that exceeds its precision widens
     its column.
-    The rows are ordered by partition and offset. A warning says if an open transaction hides any.
+    The rows are ordered by partition and offset.
 
     Args:
         topic: The topic. The class of a ``Topic`` is not used.
@@ -67,13 +70,15 @@ def read_table(
         until: The timestamp before which the records end.
         partitions: The partitions to read. The default is all.
         offsets: A range of offsets in each partition, or a mapping from partitions to ranges.
-        latest: Keep only the last record of each key, unless that is a tombstone. It is chosen in
-            the whole topic, before the other arguments apply. Records without a key remain. Keys
-            of different schemas are equal if they decode to the same value.
+        latest: Keep only the last record of each key, unless that is a tombstone. It ignores
+            ``since``, and is the last record before ``until``. ``partitions`` and ``offsets``
+            select among the results. Records without a key remain. Keys of different schemas are
+            equal if they decode to the same value.
         options: The settings of a client, such as ``bootstrap_servers``.
 
     Raises:
         UnknownTopicError: The topic does not exist.
+        IncompleteReadError: An open transaction still hides finished records after five seconds.
         OffsetOutOfRangeError: Records were deleted while they were being read.
         TimedOutError: A partition was unavailable for default.api.timeout.ms.
     """
@@ -131,9 +136,11 @@ def _read(
         partition_count = len(run(client.topic(name)).partitions)
         restores = client.cluster.restores
         selection = Selection(
-            since_ms, until_ms, offsets_by_partition(partition_count, partitions, offsets)
+            None if latest else since_ms,
+            until_ms,
+            offsets_by_partition(partition_count, partitions, offsets),
         )
-        everything = Selection(None, None, offsets_by_partition(partition_count, None, None))
+        everything = Selection(None, until_ms, offsets_by_partition(partition_count, None, None))
         copied = everything if latest else selection
         for place, wanted in _ranges(consumer, name, copied, options):
             _copy(consumer, place, wanted, spool)
@@ -146,10 +153,11 @@ def _read(
                 observer.observe(batch)
             run(lookups.order_versions(client, name, observer.keys, is_key=True))
 
+        candidates = partial(_selected, spool.batches, copied, None) if latest else spool.batches
         is_latest = None
         if latest:
-            observe(keys := KeyIdentities(schemas), spool.batches())
-            is_latest = latest_rows(lambda: map(keys.replace_keys, spool.batches()))
+            observe(keys := KeyIdentities(schemas), candidates())
+            is_latest = latest_rows(lambda: map(keys.replace_keys, candidates()))
             if keys.problem:
                 _offsets_log.warning(
                     "%s may show superseded values: its keys have several schemas, and some are "
@@ -157,7 +165,7 @@ def _read(
                     name,
                     keys.problem,
                 )
-        selected = partial(_selected, spool, selection, is_latest)
+        selected = partial(_selected, candidates, selection, is_latest)
         observe(columns := Columns(schemas), selected())
         for schema in run(lookups.look_up_later_versions(client, name, columns.values)):
             columns.expect(schema)
@@ -192,20 +200,9 @@ def _ranges(
 ) -> Iterator[tuple[TopicPartition, range]]:
     """Yield the offsets to read. Timestamps need not ascend, so ``until`` limits none."""
     places = [TopicPartition(topic, number) for number in selection.offsets]
-    # In this order, records that arrive between the two lookups do not count as hidden.
-    with Consumer(
-        config={"group.id": "", "isolation.level": "read_uncommitted"}, **options
-    ) as other:
-        high_watermarks = other.end_offsets(places)
     ends = consumer.end_offsets(places)
-    if held := selection.held_back(ends, high_watermarks):
-        _offsets_log.warning(
-            "the table of %s is incomplete, because an open transaction holds back the records "
-            "from %s; see `millstream transaction list --topic %s`",
-            topic,
-            ", ".join(f"{topic}:{place.partition}@{ends[place]}" for place in held),
-            topic,
-        )
+    if at_end := [one for one in places if selection.offsets[one.partition].stop > ends[one]]:
+        ends |= _finished_ends(topic, at_end, selection, options)
     for place in places:
         wanted = selection.offsets[place.partition]
         # Retention may have moved the start while the other partitions were read.
@@ -216,6 +213,27 @@ def _ranges(
             start = ends[place] if first is None else first.offset
         if offsets := range(max(start, wanted.start), min(ends[place], wanted.stop)):
             yield place, offsets
+
+
+def _finished_ends(
+    topic: str, places: list[TopicPartition], selection: Selection, options: ClientOptions
+) -> dict[TopicPartition, int]:
+    """Return the end offsets once no transaction hides finished records. Raises
+    IncompleteReadError."""
+    with Admin(**options) as admin:
+        ends = admin.list_offsets(
+            dict.fromkeys(places, OffsetSpec.latest()),
+            isolation_level="read_committed",
+            wait_for_transactions=True,
+        )
+    hidden = [
+        end.incomplete
+        for place, end in ends.items()
+        if end.incomplete and selection.offsets[place.partition].stop > (end.offset or 0)
+    ]
+    if hidden:
+        raise IncompleteReadError(incomplete_read(f"the table of {topic}", hidden))
+    return {place: end.offset or 0 for place, end in ends.items()}
 
 
 def _copy(consumer: Consumer[bytes], place: TopicPartition, offsets: range, spool: "Spool") -> None:
@@ -239,9 +257,11 @@ def _copy(consumer: Consumer[bytes], place: TopicPartition, offsets: range, spoo
     spool.end_chunk()
 
 
-def _selected(spool: "Spool", selection: Selection, is_latest: Any) -> Iterator[Any]:
+def _selected(
+    batches: Callable[[], Iterable[Any]], selection: Selection, is_latest: Any
+) -> Iterator[Any]:
     end = 0
-    for batch in spool.batches():
+    for batch in batches():
         matches = selection.matches(batch)
         if is_latest is not None:
             matches &= is_latest[end : (end := end + len(batch))]

@@ -25,7 +25,7 @@ a abortable (abort the transaction, and then continue)::
     |    InternalServerError[i], ThrottledError[r], TimedOutError[ir],
     |    NodeShuttingDownError[mr], StorageError[ir], DiskFullError[r], LogDamagedError,
     |    NotControllerError[r], QuorumUnavailableError[ir], UnavailableError[ir],
-    |    IncompleteSearchError, DeadLetterError
+    |    IncompleteReadError, IncompleteSearchError, DeadLetterError
     +- OffsetError
     |    OffsetOutOfRangeError, OffsetNotAvailableError[r], LogTruncatedError,
     |    NoCommittedOffsetError, InvalidCommitOffsetError
@@ -139,6 +139,7 @@ __all__ = [
     "GroupFullError",
     "GroupNotEmptyError",
     "IncompatibleSchemaError",
+    "IncompleteReadError",
     "IncompleteSearchError",
     "InternalServerError",
     "InternalTopicError",
@@ -380,6 +381,12 @@ class UnavailableError(ServerError):
     code = "UNAVAILABLE"
     retriable = True
     indeterminate = True
+
+
+class IncompleteReadError(ServerError):
+    """An open transaction hides finished records from a read to the end; the message names it."""
+
+    code = "INCOMPLETE_READ"
 
 
 class IncompleteSearchError(ServerError):

@@ -155,7 +155,7 @@ class SearchProgress:
     hints: tuple[str, ...] = ()
     # The hints about negated terms. Such a mistake causes too many hits instead of too few.
     negated_hints: tuple[str, ...] = ()
-    # Sentences about records that open transactions hide from the search.
+    # While following, the warnings about the open transactions that the search waits for.
     transaction_hints: tuple[str, ...] = ()
     # The hints that say why the query cannot work on some lines, such as a field that none has.
     warnings: tuple[str, ...] = ()

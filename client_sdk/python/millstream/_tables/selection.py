@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from millstream._client.offsets import TopicPartition
 from millstream._errors import InvalidRequestError
 
 Offsets = range | Mapping[int, range]
@@ -31,17 +30,6 @@ class Selection:
         if self.until_ms is not None:
             matches &= times_ms < self.until_ms
         return matches
-
-    def held_back(
-        self, stable: Mapping[TopicPartition, int], high_watermarks: Mapping[TopicPartition, int]
-    ) -> list[TopicPartition]:
-        """Return the partitions that have selected offsets after their last stable offset."""
-        return [
-            place
-            for place, end in sorted(high_watermarks.items())
-            if max(stable[place], self.offsets[place.partition].start)
-            < min(end, self.offsets[place.partition].stop)
-        ]
 
 
 def offsets_by_partition(

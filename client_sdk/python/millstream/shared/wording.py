@@ -1,6 +1,6 @@
 """The phrases that messages share: counts, sizes, shortened texts and suggestions."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 
 def plural(number: float, one: str, several: str = "") -> str:
@@ -37,3 +37,9 @@ def format_size(size_bytes: int) -> str:
         if size >= 1000:
             size, unit = size / 1000, larger
     return f"{size:.0f} {unit}" if unit == "bytes" or size >= 100 else f"{size:.1f} {unit}"
+
+
+def incomplete_read(subject: str, causes: Sequence[str]) -> str:
+    """Return the error message for a read that has a cause of incompleteness in some partitions."""
+    where = f" in {len(causes)} partitions" if len(causes) > 1 else ""
+    return f"{subject} is incomplete{where}: {causes[0]}"

@@ -881,7 +881,8 @@ class SubscribeRequest(_message.Message):
     @_builtins.property
     def stop(self) -> Global___Position:
         """Where to stop (exclusive). Unset: never. `latest` means the end at the start of the call. With a timestamp, the call continues
-        until there is a record with that timestamp or a later one.
+        until there is a record with that timestamp or a later one. If an open transaction hides finished records, a call with `latest`
+        or `newest` waits up to five seconds for it, and then ends with OFFSET_NOT_AVAILABLE.
         """
 
     def __init__(
@@ -1090,10 +1091,15 @@ class ListOffsetsRequest(_message.Message):
     QUERIES_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
     ISOLATION_LEVEL_FIELD_NUMBER: _builtins.int
+    WAIT_FOR_TRANSACTIONS_FIELD_NUMBER: _builtins.int
     forwarded: _builtins.bool
     """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
     isolation_level: Global___IsolationLevel.ValueType
     """With read_committed, `latest` is the last stable offset, and no lookup goes beyond it."""
+    wait_for_transactions: _builtins.bool
+    """For a read_committed reader that reads to the end. If open transactions hide finished records, wait up to five seconds until
+    those are readable, and otherwise set `OffsetAnswer.incomplete`.
+    """
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetQuery]:
         """What to look up, for each partition."""
@@ -1104,10 +1110,11 @@ class ListOffsetsRequest(_message.Message):
         queries: _abc.Iterable[Global___OffsetQuery] | None = ...,
         forwarded: _builtins.bool = ...,
         isolation_level: Global___IsolationLevel.ValueType = ...,
+        wait_for_transactions: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "isolation_level", b"isolation_level", "queries", b"queries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "isolation_level", b"isolation_level", "queries", b"queries", "wait_for_transactions", b"wait_for_transactions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1188,6 +1195,7 @@ class OffsetAnswer(_message.Message):
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     RETRY_FIELD_NUMBER: _builtins.int
+    INCOMPLETE_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     topic_id: _builtins.bytes
@@ -1206,6 +1214,8 @@ class OffsetAnswer(_message.Message):
     """Current leader epoch on the responding broker."""
     retry: _errors_pb2.RetryAdvice.ValueType
     """Whether to retry. Unset on success."""
+    incomplete: _builtins.str
+    """With `wait_for_transactions`, a message that names the open transaction which still hides finished records. Empty: none does."""
     def __init__(
         self,
         *,
@@ -1218,10 +1228,11 @@ class OffsetAnswer(_message.Message):
         timestamp_ms: _builtins.int | None = ...,
         leader_epoch: _builtins.int = ...,
         retry: _errors_pb2.RetryAdvice.ValueType = ...,
+        incomplete: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_offset", b"_offset", "_timestamp_ms", b"_timestamp_ms", "offset", b"offset", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offset", b"_offset", "_timestamp_ms", b"_timestamp_ms", "error", b"error", "leader_epoch", b"leader_epoch", "message", b"message", "offset", b"offset", "partition", b"partition", "retry", b"retry", "timestamp_ms", b"timestamp_ms", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offset", b"_offset", "_timestamp_ms", b"_timestamp_ms", "error", b"error", "incomplete", b"incomplete", "leader_epoch", b"leader_epoch", "message", b"message", "offset", b"offset", "partition", b"partition", "retry", b"retry", "timestamp_ms", b"timestamp_ms", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__offset: _TypeAlias = _typing.Literal["offset"]  # noqa: Y015
     _WhichOneofArgType__offset: _TypeAlias = _typing.Literal["_offset", b"_offset"]  # noqa: Y015

@@ -946,7 +946,9 @@ class SearchProgress(_message.Message):
 
     @_builtins.property
     def transaction_hints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Sentences for people about records that open transactions hide. Show them even if there are hits."""
+        """With `follow`, the subset of `warnings` about the open transactions that the search waits for. Any other search waits briefly for
+        a transaction that hides finished records, and then reports the failure OFFSET_NOT_AVAILABLE.
+        """
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

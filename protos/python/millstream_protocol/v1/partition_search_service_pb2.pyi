@@ -96,6 +96,9 @@ class GetLogRangesRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     PARTITIONS_FIELD_NUMBER: _builtins.int
+    WAIT_FOR_TRANSACTIONS_FIELD_NUMBER: _builtins.int
+    wait_for_transactions: _builtins.bool
+    """First wait briefly until each `LogRange.end_offset` has reached the current `finished_end_offset`."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchedPartition]:
         """The partitions."""
@@ -104,10 +107,11 @@ class GetLogRangesRequest(_message.Message):
         self,
         *,
         partitions: _abc.Iterable[Global___SearchedPartition] | None = ...,
+        wait_for_transactions: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["partitions", b"partitions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["partitions", b"partitions", "wait_for_transactions", b"wait_for_transactions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -198,6 +202,8 @@ class LogRange(_message.Message):
     HAS_OPEN_TRANSACTION_FIELD_NUMBER: _builtins.int
     EPOCH_STARTS_FIELD_NUMBER: _builtins.int
     REJECTION_FIELD_NUMBER: _builtins.int
+    FINISHED_END_OFFSET_FIELD_NUMBER: _builtins.int
+    BLOCKING_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset."""
     end_offset: _builtins.int
@@ -214,9 +220,15 @@ class LogRange(_message.Message):
     """True if an open transaction hides the records from `end_offset` to the high watermark."""
     rejection: _builtins.str
     """Why the partition rejects the records of producers. Empty: it accepts them."""
+    finished_end_offset: _builtins.int
+    """Only the records of open and aborted transactions follow this offset. If it exceeds `end_offset`, finished records are hidden."""
     @_builtins.property
     def epoch_starts(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """The first offset of each of the log's latest few leader epochs."""
+
+    @_builtins.property
+    def blocking(self) -> Global___BlockingTransaction:
+        """Set if the request has waited in vain. Without a wait, it is set if the transaction is older than a wait is long."""
 
     def __init__(
         self,
@@ -230,16 +242,48 @@ class LogRange(_message.Message):
         has_open_transaction: _builtins.bool = ...,
         epoch_starts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
         rejection: _builtins.str = ...,
+        finished_end_offset: _builtins.int = ...,
+        blocking: Global___BlockingTransaction | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "newest_ms", b"newest_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "blocking", b"blocking", "newest_ms", b"newest_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "epoch_starts", b"epoch_starts", "error", b"error", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "rejection", b"rejection", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "blocking", b"blocking", "end_offset", b"end_offset", "epoch_starts", b"epoch_starts", "error", b"error", "finished_end_offset", b"finished_end_offset", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "rejection", b"rejection", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__newest_ms: _TypeAlias = _typing.Literal["newest_ms"]  # noqa: Y015
     _WhichOneofArgType__newest_ms: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__newest_ms) -> _WhichOneofReturnType__newest_ms | None: ...
 
 Global___LogRange: _TypeAlias = LogRange  # noqa: Y015
+
+@_typing.final
+class BlockingTransaction(_message.Message):
+    """An open transaction that hides finished records."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OFFSET_FIELD_NUMBER: _builtins.int
+    PRODUCER_ID_FIELD_NUMBER: _builtins.int
+    TRANSACTIONAL_ID_FIELD_NUMBER: _builtins.int
+    offset: _builtins.int
+    """The last stable offset."""
+    producer_id: _builtins.int
+    """Its producer."""
+    transactional_id: _builtins.str
+    """Empty if no coordinator has reported it. A client may see it only if it may describe it."""
+    def __init__(
+        self,
+        *,
+        offset: _builtins.int = ...,
+        producer_id: _builtins.int = ...,
+        transactional_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["offset", b"offset", "producer_id", b"producer_id", "transactional_id", b"transactional_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BlockingTransaction: _TypeAlias = BlockingTransaction  # noqa: Y015
 
 @_typing.final
 class HitPosition(_message.Message):

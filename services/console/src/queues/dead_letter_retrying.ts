@@ -42,22 +42,25 @@ async function unsentOffsets(queue: Queue, signal?: AbortSignal) {
       partition,
       position,
     }));
-    const { answers } = await broker.listOffsets({ queries }, { signal });
+    const waitForTransactions = end === "latest";
+    const { answers } = await broker.listOffsets({ queries, waitForTransactions }, { signal });
     checkResults(answers);
-    return answers.map(({ offset }) => offset);
+    return answers;
   }
   const [starts, ends] = places.length ? [await offsets("earliest"), await offsets("latest")] : [];
   return places.map(({ backlog, partition, retried }, index) => {
-    const [start = 0n, stop = 0n] = [starts?.[index], ends?.[index]];
+    const [start = 0n, stop = 0n] = [starts?.[index]?.offset, ends?.[index]?.offset];
+    const incomplete = ends?.[index]?.incomplete;
     // biome-ignore lint/complexity/useMathMinMax: Math.max rejects a bigint.
-    return { backlog, partition, start: start > retried ? start : retried, stop };
+    return { backlog, partition, start: start > retried ? start : retried, stop, incomplete };
   });
 }
 
 /** Yields the dead letters that exist now, and none that are written later. */
 async function* portions(queue: Queue, { source, limit }: Scope, signal?: AbortSignal) {
   let left = limit;
-  for (const { backlog, partition, start, stop } of await unsentOffsets(queue, signal)) {
+  const unsent = await unsentOffsets(queue, signal);
+  for (const { backlog, partition, start, stop } of unsent) {
     const selection = new Selection(queue.groupId, backlog, partition, source);
     for (let offset = start; offset < stop;) {
       const request = {
@@ -82,6 +85,8 @@ async function* portions(queue: Queue, { source, limit }: Scope, signal?: AbortS
       }
     }
   }
+  const cause = unsent.find(({ incomplete }) => incomplete)?.incomplete;
+  if (cause) throw new Error(`the list of dead letters is incomplete: ${cause}`);
 }
 
 /** Returns the first dead letters in a scope, and the number of all. */

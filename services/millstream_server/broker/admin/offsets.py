@@ -19,11 +19,18 @@ from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
-from millstream_server.broker.state.isolation import READ_UNCOMMITTED, Isolation, grpc_isolation
+from millstream_server.broker.state.isolation import (
+    READ_COMMITTED,
+    READ_UNCOMMITTED,
+    Isolation,
+    grpc_isolation,
+)
 from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.cluster.transactions.blocking import blocking_message
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
 from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.transport.client_tasks import results_of
 from millstream_server.storage.model.errors import StorageError
 
 # Maximum items in one request. Each costs at most one lookup in a file.
@@ -58,18 +65,34 @@ class Offsets:
         )
         now_ms = self._context.clock.wall_ms()
         answers: list[Any] = [None] * len(request.queries)
+        local: dict[int, Replica] = {}
         remote: dict[int, list[int]] = {}
         for index, query in enumerate(request.queries):
             try:
                 settle_position(query.position, now_ms)
                 topic = self._query_topic(query)
                 leader = self._routing.remote_leader(topic, query.partition, request.forwarded)
-                if leader is not None:
+                if leader is None:
+                    local[index] = self._replicas.find(topic.topic_id, query.partition)
+                else:
                     remote.setdefault(leader, []).append(index)
-                    continue
-                answers[index] = await self._look_up(topic, query, isolation)
             except ServiceError as error:
                 answers[index] = self._failed_answer(query, error)
+
+        async def look_up() -> None:
+            waits = request.wait_for_transactions and isolation is READ_COMMITTED
+            blocking = await self._replicas.transaction_waits.wait(local.values() if waits else ())
+            for index, replica in local.items():
+                query = request.queries[index]
+                try:
+                    answer = await self._look_up(replica, query, isolation)
+                    if replica in blocking:
+                        answer.incomplete = blocking_message(
+                            blocking[replica], answer.topic, answer.partition, caller.access
+                        )
+                except ServiceError as error:
+                    answer = self._failed_answer(query, error)
+                answers[index] = answer
 
         async def ask(leader: int, indexes: list[int]) -> None:
             queries = [request.queries[index] for index in indexes]
@@ -78,7 +101,10 @@ class Offsets:
                 call = forward(
                     stub.ListOffsets,
                     pb.ListOffsetsRequest(
-                        queries=queries, forwarded=True, isolation_level=request.isolation_level
+                        queries=queries,
+                        forwarded=True,
+                        isolation_level=request.isolation_level,
+                        wait_for_transactions=request.wait_for_transactions,
                     ),
                     caller,
                     self._context.config.forward_timeout_ms / 1000,
@@ -90,7 +116,7 @@ class Offsets:
             for index, answer in zip(indexes, found, strict=True):
                 answers[index] = answer
 
-        await asyncio.gather(*(ask(leader, indexes) for leader, indexes in remote.items()))
+        await results_of([look_up(), *(ask(*led) for led in remote.items())])
         add_advice(answers)
         return pb.ListOffsetsResponse(answers=answers)
 
@@ -105,15 +131,14 @@ class Offsets:
         return topic
 
     async def _look_up(
-        self, topic: TopicState, query: pb.OffsetQuery, isolation: Isolation
+        self, replica: Replica, query: pb.OffsetQuery, isolation: Isolation
     ) -> pb.OffsetAnswer:
-        replica = self._replicas.find(topic.topic_id, query.partition)
         end_offset = self._reader.latest_offset(replica, isolation)
         offset, time = await resolve(self._reader, replica, isolation, query.position, end_offset)
         self._context.check_session()
         return pb.OffsetAnswer(
-            topic=topic.name,
-            topic_id=topic.topic_id,
+            topic=replica.state.topic,
+            topic_id=replica.state.topic_id,
             partition=query.partition,
             offset=offset,
             timestamp_ms=time,

@@ -20,7 +20,9 @@ from millstream_server.broker.fetch.newest import newest
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.state.isolation import grpc_isolation
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.isolation import READ_COMMITTED, grpc_isolation
+from millstream_server.cluster.transactions.blocking import blocking_message
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options
@@ -202,9 +204,24 @@ class SubscribeHandler:
         if leader is not None:
             return self._forward(leader, numbers, request, caller)
         replicas = [self._replicas.find(topic.topic_id, number) for number in numbers]
-        return LocalSubscription(
+        subscription = LocalSubscription(
             self._context.config, self._replicas.reader, replicas, request
-        ).batches()
+        )
+        if request.stop.latest and grpc_isolation(request.isolation_level) is READ_COMMITTED:
+            return self._to_the_end(subscription, replicas, caller)
+        return subscription.batches()
+
+    async def _to_the_end(
+        self, subscription: LocalSubscription, replicas: list[Replica], caller: Caller
+    ) -> _Source:
+        """Yield the readable records, and then fail if a transaction hides finished ones."""
+        blocking = await self._replicas.transaction_waits.wait(replicas)
+        async for records in subscription.batches():
+            yield records
+        for replica, transaction in blocking.items():
+            state = replica.state
+            message = blocking_message(transaction, state.topic, state.number, caller.access)
+            raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, message)
 
     async def _forward(
         self, leader: int, numbers: list[int], request: pb.SubscribeRequest, caller: Caller

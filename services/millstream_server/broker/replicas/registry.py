@@ -4,6 +4,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.replica import Replica, service_error
+from millstream_server.broker.replicas.transaction_waits import TransactionWaits
 from millstream_server.storage.model.errors import StorageError
 
 # The approximate time to open one waiting partition, and the longest retry delay that clients are
@@ -19,6 +20,7 @@ class Replicas:
     def __init__(self, context: BrokerContext) -> None:
         self.context = context
         self.reader = Reader(context)
+        self.transaction_waits = TransactionWaits(context)
         # By (topic id, partition).
         self.by_key: dict[tuple[bytes, int], Replica] = {}
         # The number of partitions that wait to be opened or to change their leader.

@@ -465,6 +465,13 @@ class Replica:
         log = self.log
         return log.stable_offset(high_watermark) if log.unstable.starts else high_watermark
 
+    @property
+    def finished_end_offset(self) -> int:
+        """The offset after the last record that is committed or belongs to no transaction. An open
+        transaction hides such records if the last stable offset is lower."""
+        log = self.log
+        return min(self.state.high_watermark, log.unstable.finished_end(log.end_offset))
+
     def transaction_age_ms(self, now: Timeline) -> int | None:
         """Return the age of the oldest transaction that holds back the last stable offset, or None
         if there is none or this replica is not the leader. Any thread may call this."""

@@ -8,7 +8,7 @@ from millstream_server.cli.records.positions import PartitionId, StartPosition
 from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 
 if TYPE_CHECKING:
-    from millstream import Admin, OffsetSpec, TopicUsageReport
+    from millstream import Admin, OffsetInfo, OffsetSpec, TopicUsageReport
 
 # The isolation levels.
 COMMITTED, UNCOMMITTED = "read_committed", "read_uncommitted"
@@ -277,13 +277,32 @@ def log_bounds(
     from millstream import OffsetSpec
 
     begins = _list_offsets(admin, partition_ids, OffsetSpec.earliest(), isolation_level)
-    ends = _list_offsets(admin, partition_ids, OffsetSpec.latest(), isolation_level)
-    out: dict[PartitionId, tuple[int, int]] = {}
-    for partition_id in partition_ids:
-        begin, end = begins.get(partition_id), ends.get(partition_id)
-        if begin is not None and end is not None:
-            out[partition_id] = (begin, end)
-    return out
+    return _bounds(
+        begins, _list_offsets(admin, partition_ids, OffsetSpec.latest(), isolation_level)
+    )
+
+
+def finished_bounds(
+    admin: "Admin", partition_ids: Sequence[PartitionId], isolation_level: str
+) -> tuple[dict[PartitionId, tuple[int, int]], dict[PartitionId, str]]:
+    """Like ``log_bounds``, but wait briefly for open transactions that hide finished records. Also
+    returns a message for each partition where one still does."""
+    from millstream import OffsetSpec
+
+    ends = _list_offsets(admin, partition_ids, OffsetSpec.latest(), isolation_level, waits=True)
+    begins = _list_offsets(admin, partition_ids, OffsetSpec.earliest(), isolation_level)
+    hidden = {place: end.incomplete for place, end in ends.items() if end.incomplete}
+    return _bounds(begins, ends), hidden
+
+
+def _bounds(
+    begins: Mapping[PartitionId, "OffsetInfo"], ends: Mapping[PartitionId, "OffsetInfo"]
+) -> dict[PartitionId, tuple[int, int]]:
+    return {
+        place: (begin.offset or 0, ends[place].offset or 0)
+        for place, begin in begins.items()
+        if place in ends
+    }
 
 
 def topic_usages(admin: "Admin", topics: Sequence[str]) -> "TopicUsageReport":
@@ -304,12 +323,18 @@ def offsets_at(
     """Return the first offset at or after a time in each partition, or None if there is none."""
     from millstream import OffsetSpec
 
-    return _list_offsets(admin, partition_ids, OffsetSpec.at(timestamp_ms), isolation_level)
+    found = _list_offsets(admin, partition_ids, OffsetSpec.at(timestamp_ms), isolation_level)
+    return {place: info.offset for place, info in found.items()}
 
 
 def _list_offsets(
-    admin: "Admin", partition_ids: Sequence[PartitionId], spec: "OffsetSpec", isolation_level: str
-) -> dict[PartitionId, int | None]:
+    admin: "Admin",
+    partition_ids: Sequence[PartitionId],
+    spec: "OffsetSpec",
+    isolation_level: str,
+    *,
+    waits: bool = False,
+) -> dict[PartitionId, "OffsetInfo"]:
     """Look up offsets, and omit the partitions whose lookup fails. Raises MillstreamError if all
     lookups fail."""
     from millstream import MillstreamError, TopicPartition
@@ -317,7 +342,11 @@ def _list_offsets(
     wanted = [TopicPartition(*partition_id) for partition_id in partition_ids]
     while wanted:
         try:
-            found = admin.list_offsets(dict.fromkeys(wanted, spec), isolation_level=isolation_level)
+            found = admin.list_offsets(
+                dict.fromkeys(wanted, spec),
+                isolation_level=isolation_level,
+                wait_for_transactions=waits,
+            )
         except MillstreamError as error:
             failed = getattr(error, "failures", None) or {}
             left = [partition_id for partition_id in wanted if partition_id not in failed]
@@ -325,7 +354,7 @@ def _list_offsets(
                 raise
             wanted = left
             continue
-        return {(each.topic, each.partition): info.offset for each, info in found.items()}
+        return {(each.topic, each.partition): info for each, info in found.items()}
     return {}
 
 

@@ -47,6 +47,12 @@ class PartitionSearch:
         self, request: pb.GetLogRangesRequest, caller: Caller
     ) -> pb.GetLogRangesResponse:
         """Return the readable offsets of partitions. Each succeeds or fails on its own."""
+        replicas = []
+        for wanted in request.partitions:
+            with suppress(ServiceError):
+                replicas.append(self._replicas.find(wanted.topic_id, wanted.partition))
+        waits = self._replicas.transaction_waits
+        blocking = await (waits.wait if request.wait_for_transactions else waits.lasting)(replicas)
         response = pb.GetLogRangesResponse()
         for wanted in request.partitions:
             found = response.ranges.add()
@@ -57,6 +63,9 @@ class PartitionSearch:
                 found.end_offset = self._reader.end_offset(replica, READ_COMMITTED)
                 latest_offset = self._reader.latest_offset(replica, READ_UNCOMMITTED)
                 found.has_open_transaction = found.end_offset < latest_offset
+                found.finished_end_offset = replica.finished_end_offset
+                if replica in blocking:
+                    found.blocking.CopyFrom(blocking[replica])
                 for epoch, start_offset in replica.log.epochs.entries[-_REPORTED_EPOCHS:]:
                     found.epoch_starts[epoch] = start_offset
                 newest_ms = replica.log.newest_ms()

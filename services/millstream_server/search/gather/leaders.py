@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.cluster.transactions.blocking import WAIT_MS, blocking_message
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
@@ -48,7 +49,7 @@ class Leaders:
         return len({state.leader_id for state in states if state is not None})
 
     async def log_ranges(
-        self, ranges: Sequence[PartitionRange], *, wait: bool
+        self, ranges: Sequence[PartitionRange], *, wait: bool, wait_for_transactions: bool = False
     ) -> dict[PartitionRange, pb.LogRange]:
         """Return the readable offsets or the error of each partition. With ``wait``, retry the
         errors for as long as a failover may take, unless another search has just done so."""
@@ -62,7 +63,10 @@ class Leaders:
                     by_leader.setdefault(self._leader(partition), []).append(partition)
                 except ServiceError as error:
                     found[partition] = _failed(error)
-            calls = [start_subtask(self._ranges_at(*led)) for led in by_leader.items()]
+            calls = [
+                start_subtask(self._ranges_at(*led, wait_for_transactions))
+                for led in by_leader.items()
+            ]
             for results in await asyncio.gather(*calls):
                 found.update(results)
             ranges = [
@@ -79,6 +83,11 @@ class Leaders:
             if now_ms() > short_deadline_ms and all(map(self._is_known_unavailable, ranges)):
                 return found
             await asyncio.sleep(_RETRY_S)
+
+    def blocking_message(self, partition: PartitionRange, found: pb.LogRange) -> str:
+        """Describe the transaction that a leader has reported, as the caller may see it."""
+        access = self._caller.access
+        return blocking_message(found.blocking, partition.topic, partition.number, access)
 
     def _note_unavailable(self, ranges: Sequence[PartitionRange]) -> None:
         if not self._failover_ms:  # Alerts do not wait.
@@ -143,9 +152,12 @@ class Leaders:
         return await unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _ranges_at(
-        self, leader: int, ranges: list[PartitionRange]
+        self, leader: int, ranges: list[PartitionRange], wait_for_transactions: bool
     ) -> dict[PartitionRange, pb.LogRange]:
-        request = pb.GetLogRangesRequest()
+        request = pb.GetLogRangesRequest(wait_for_transactions=wait_for_transactions)
+        timeout_s = _RANGES_TIMEOUT_S
+        if wait_for_transactions:
+            timeout_s += WAIT_MS / 1000
         for partition in ranges:
             request.partitions.add(topic_id=partition.topic_id, partition=partition.number)
         try:
@@ -153,7 +165,7 @@ class Leaders:
                 response = await self._context.local.get_log_ranges(request, self._caller)
             else:
                 method = self._context.stub(self._routing.image, leader).GetLogRanges
-                response = await forward(method, request, self._caller, _RANGES_TIMEOUT_S)
+                response = await forward(method, request, self._caller, timeout_s)
         except ServiceError as error:
             return dict.fromkeys(ranges, _failed(error))
         return dict(zip(ranges, response.ranges, strict=True))

@@ -47,8 +47,6 @@ class PartitionRange:
         self.size_bytes = 0
         #: No record of the range has a later timestamp. None if the leader did not report one.
         self.newest_ms: int | None = None
-        #: An open transaction hides records after the range.
-        self.has_open_transaction = False
         #: The position of the last hit that was returned from this range.
         self.after: HitPosition | None = None
         #: The search follows new records, but this range is the rest of its stored records.
@@ -68,7 +66,6 @@ class PartitionRange:
 
     def extend(self, found: pb.LogRange) -> None:
         """Take the offsets that the leader reported. A range with hits left keeps its end."""
-        self.has_open_transaction = found.has_open_transaction
         if self.end_offset is None:
             self.start_offset = found.start_offset
         elif found.end_offset < self.end_offset:

@@ -19,7 +19,6 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.topic_scope import Scope
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.logs.parsers.topic_parsers import parsers_for
-from millstream_server.runtime.text.code_spans import as_code
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.gather.bytes_note import bytes_notes
 from millstream_server.search.gather.context import SearchContext
@@ -110,6 +109,8 @@ class Search:
         self._in_stored = True
         self._merge = HitMerge([], newest_first=False, memory_bytes=0)
         self._earlier_bytes = 0
+        # While following, the open transactions that the search waits for.
+        self._transaction_hints: list[str] = []
         self._provisional_due_ms = self._now_ms()
         self._responded_ms = self._now_ms()
 
@@ -130,7 +131,7 @@ class Search:
             self._position.skip_partitions(lambda each: each.number != offsets.partition)
         self._position.skip_partitions(self._is_unwanted)
         unfinished = [partition for partition in self._position.ranges if not partition.is_done]
-        for partition, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
+        for partition, found in (await self._stored_ranges(unfinished)).items():
             if found.error:
                 partition.fail(_error_in(found))
             if found.error and (partition.end_offset is not None or not found.end_offset):
@@ -140,6 +141,9 @@ class Search:
             ):  # Search the visible records, though there may be more.
                 partition.loss = None if self._request.follow else partition.failure
                 partition.recover()
+            if found.HasField("blocking") and self._needs_hidden_records(partition, found):
+                message = self._leaders.blocking_message(partition, found)
+                partition.loss = ServiceError(Reason.OFFSET_NOT_AVAILABLE, message)
             partition.extend(found)
             if offsets is not None:
                 partition.narrow(offsets.start_offset, offsets.end_offset)
@@ -157,6 +161,30 @@ class Search:
             await asyncio.sleep(0)
         self._result_warnings += self._totals.warnings(self._diagnosis.explained_fields)
         yield self._response()
+
+    async def _stored_ranges(
+        self, ranges: Sequence[PartitionRange]
+    ) -> dict[PartitionRange, pb.LogRange]:
+        """Look up the offsets, after a brief wait for the transactions that hide possible hits."""
+        found = await self._leaders.log_ranges(ranges, wait=True)
+        if blocked := [each for each in ranges if self._needs_hidden_records(each, found[each])]:
+            found |= await self._leaders.log_ranges(blocked, wait=True, wait_for_transactions=True)
+        return found
+
+    def _needs_hidden_records(self, partition: PartitionRange, found: pb.LogRange) -> bool:
+        """True if the search would end without finished records that may be hits. One that follows
+        gets them later, and one that continues from a cursor keeps the end that it has."""
+        request, since_ms = self._request, self._position.since_ms
+        if request.follow or partition.end_offset is not None or not self._hits_left:
+            return False
+        if since_ms is not None and found.HasField("newest_ms") and found.newest_ms < since_ms:
+            return False
+        start, end = found.end_offset, found.finished_end_offset
+        if request.HasField("offsets"):
+            start = max(start, request.offsets.start_offset)
+            end = min(end, request.offsets.end_offset)
+        wanted = self._positions(partition.topic, partition.number)
+        return any(max(start, each.start) < min(end, each.stop) for each in wanted)
 
     async def _stored_rounds(self, ranges: Sequence[PartitionRange]) -> _Responses:
         """Search the stored records, and the same offsets again if a count needs that."""
@@ -186,7 +214,9 @@ class Search:
                 self._parsers_of = self._current_parsers()
                 self._permission_warnings = self._check_permissions(image)
             wanted = list(filterfalse(self._is_unwanted, position.ranges))
-            for partition, found in (await self._leaders.log_ranges(wanted, wait=False)).items():
+            logs = await self._leaders.log_ranges(wanted, wait=False)
+            self._transaction_hints = self._waiting_for(logs)
+            for partition, found in logs.items():
                 if found.error:
                     partition.fail_for_now(_error_in(found), self._now_ms())
                 else:
@@ -204,7 +234,7 @@ class Search:
             self._diagnosis.conclude(is_complete=False, is_following=True)
             hides_spans = self._spans.hides_any(self._topics())
             warnings = self._diagnosis.warnings, self._permission_warnings, self._unreadable.first
-            problems = failures, warnings, hides_spans
+            problems = failures, warnings, hides_spans, self._transaction_hints
             if problems != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
                 reported = problems
                 yield self._response()
@@ -215,6 +245,14 @@ class Search:
             for partition in position.ranges:
                 partition.loss = None
             await asyncio.sleep(_PAUSE_S + _PAUSE_PER_PARTITION_S * len(position.ranges))
+
+    def _waiting_for(self, logs: dict[PartitionRange, pb.LogRange]) -> list[str]:
+        blocked = [partition for partition, found in logs.items() if found.HasField("blocking")]
+        if not blocked:
+            return []
+        where = f" in {len(blocked)} partitions" if len(blocked) > 1 else ""
+        cause = self._leaders.blocking_message(blocked[0], logs[blocked[0]])
+        return [f"New lines are delayed{where}: {cause}."]
 
     async def _round(self, ranges: Sequence[PartitionRange], *, stored: bool) -> _Responses:
         """Search the ranges that can be searched, as stored records or as new records."""
@@ -407,6 +445,7 @@ class Search:
         warnings = self._permission_warnings + self._diagnosis.warnings
         warnings += self._result_warnings
         warnings += self._spans.warnings(self._topics()) + self._unreadable.warnings()
+        warnings += self._transaction_hints
         notes = self._sealing.notes + self._bytes_notes
         progress = search_pb.SearchProgress(
             partitions_total=len(position.ranges),
@@ -432,26 +471,11 @@ class Search:
             supports_positions=True,
             hides_spans=self._spans.hides_any(self._topics()),
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
-            transaction_hints=_transaction_hints(position.ranges),
+            transaction_hints=self._transaction_hints,
         )
         cursor = b"" if is_counting else position.to_cursor(self._request)
         self._responded_ms = self._now_ms()
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
-
-
-def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:
-    """Return a hint if open transactions hide records. That is not a failure, because a partition
-    with transactional producers has an open transaction most of the time."""
-    hidden = [partition for partition in ranges if partition.has_open_transaction]
-    if not hidden:
-        return []
-    where = as_code(f"{hidden[0].topic}:{hidden[0].number}")
-    if len(hidden) > 1:
-        where = f"{len(hidden)} partitions, such as {where},"
-    return [
-        f"The newest lines of {where} are hidden until an open transaction commits or aborts. "
-        f"See `millstream transaction list --topic {hidden[0].topic}`."
-    ]
 
 
 def _failure_of(

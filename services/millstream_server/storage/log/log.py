@@ -294,11 +294,12 @@ class Log(LogFiles):
     ) -> AbortedTransaction | None:
         """Record a transactional batch or a marker, and return the transaction that it aborts."""
         self.staged_format = TRANSACTIONS_FORMAT
-        self.unstable.note(producer, base_offset)
-        if not is_marker(header):
-            return None
-        self._must_sync_end = base_offset + 1
-        return aborted_by(header, producer)
+        aborted = None
+        if is_marker(header):
+            self._must_sync_end = base_offset + 1
+            aborted = aborted_by(header, producer)
+        self.unstable.note(producer, base_offset, aborts=aborted is not None)
+        return aborted
 
     def trim_producers(self) -> None:
         """Remove expired producers whose records were all deleted, evicted or compacted.

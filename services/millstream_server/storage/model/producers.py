@@ -356,6 +356,13 @@ class ProducerTable:
         """Return the states that have an open transaction or a marker."""
         return [state for state in self._states.values() if state.open or state.marker is not None]
 
+    def owner_of(self, start: TransactionStart) -> int:
+        """Return the producer whose open or last transaction begins here, or 0."""
+        for producer_id, state in self._states.items():
+            if state.open == start or (state.marker is not None and state.marker.ended == start):
+                return producer_id
+        return 0
+
     def has_marker_from(self, offset: int) -> bool:
         """Return True if any producer has a marker at or above an offset."""
         return any(

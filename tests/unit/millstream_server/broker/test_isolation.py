@@ -1,7 +1,9 @@
 """What each kind of reader sees of committed, aborted and open transactions, on one node."""
 
+import asyncio
 import json
 import subprocess
+import threading
 from dataclasses import replace
 
 import grpc
@@ -14,7 +16,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream.v1 import search_service_pb2_grpc as search_grpc
-from millstream_server.broker.replicas import reader
+from millstream_server.broker.replicas import reader, transaction_waits
 from millstream_server.storage.log.log import Log
 from tests.cluster.released import python, unpack_release
 from tests.fakes.kafka_batches import kafka_batches_in
@@ -40,6 +42,7 @@ KAFKA_LATEST, KAFKA_MAX_TIMESTAMP = -1, -3
 # Version 12 is the last one that names topics.
 KAFKA, KAFKA_FETCH = Requests("mixed", bytes(16)), 12
 LIMIT_S = 120
+HIDDEN = "the open transaction `mixed` hides the records of `mixed:0` from offset 7"
 
 RELEASED_CONSUMER = """
 import json, sys
@@ -62,6 +65,11 @@ print(json.dumps([end, found]))
 def cluster():
     with Cluster() as cluster, mixed_log(cluster.bootstrap_servers, "mixed"):
         yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _short_wait(monkeypatch):
+    monkeypatch.setattr(transaction_waits, "WAIT_MS", 50)
 
 
 @pytest.fixture
@@ -168,22 +176,71 @@ def test_the_last_stable_offset_is_exclusive_and_limits_lookups_by_time(stub):
 def test_the_last_records_are_counted_without_markers_and_hidden_records(stub):
     assert [look_up(stub, DEFAULT, last=count) for count in (0, 1, 2, 3, 4)] == [7, 6, 1, 0, 0]
     assert look_up(stub, UNCOMMITTED, last=4) == 4
-    assert subscribed(stub, newest=2) == {1: "committed", 6: "last"}
 
 
 def test_subscribe_shows_only_stable_records_by_default_as_the_console_requests_them(stub):
-    assert subscribed(stub, start=EARLIEST, stop=LATEST) == STABLE
+    assert subscribed(stub, start=EARLIEST, stop=pb.Position(offset=LAST_STABLE_OFFSET)) == STABLE
     assert subscribed(stub, start=pb.Position(offset=2), stop=pb.Position(offset=5)) == {}
     assert subscribed(stub, start=EARLIEST, stop=LATEST, isolation_level=UNCOMMITTED) == EVERYTHING
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
-def test_a_search_finds_only_stable_records_and_mentions_the_hidden_ones(channel, newest_first):
+def test_a_search_finds_only_stable_records_and_reports_the_hidden_ones(channel, newest_first):
     responses = list(search(channel, newest_first=newest_first))
     offsets = [hit.record.offset for one in responses for hit in one.hits]
     assert offsets == sorted(STABLE, reverse=newest_first)
-    [hint] = responses[-1].progress.transaction_hints
-    assert "`mixed:0` are hidden until an open transaction" in hint
+    [failure] = responses[-1].progress.failures
+    assert HIDDEN in failure.message
+
+
+def test_a_subscription_to_the_end_fails_after_the_stable_records(stub):
+    responses = stub.Subscribe(pb.SubscribeRequest(topic="mixed", start=EARLIEST, stop=LATEST))
+    assert [record.offset for record in next(responses).records] == list(STABLE)
+    for rest in (lambda: next(responses), lambda: subscribed(stub, newest=2)):
+        with pytest.raises(grpc.RpcError, match=HIDDEN):
+            rest()
+
+
+@pytest.mark.parametrize(
+    "fields", [{"offsets": {"end_offset": LAST_STABLE_OFFSET}}, {"since": "1h"}, {"limit": 0}]
+)
+def test_a_search_that_needs_no_hidden_record_is_complete(channel, fields):
+    assert not any(one.progress.failures for one in search(channel, **fields))
+
+
+def test_a_tail_says_which_transaction_it_waits_for(channel):
+    tail = search(channel, follow=True)
+    progress = next(one.progress for one in tail if one.progress.transaction_hints)
+    tail.cancel()
+    assert HIDDEN in progress.transaction_hints[0]
+    assert progress.transaction_hints[0] in progress.warnings
+    assert not progress.failures
+
+
+def test_a_search_waits_for_a_transaction_but_not_for_the_next_one(cluster, channel, monkeypatch):
+    monkeypatch.setattr(transaction_waits, "WAIT_MS", LIMIT_S * 1000)
+    waiting, wait = threading.Event(), transaction_waits.TransactionWaits.wait
+
+    async def noted_wait(waits, replicas):
+        if replicas := list(replicas):
+            asyncio.get_running_loop().call_soon(waiting.set)
+        return await wait(waits, replicas)
+
+    servers = cluster.bootstrap_servers
+    with (
+        mixed_log(servers, "busy") as first,
+        Producer(bootstrap_servers=servers, transactional_id="second") as second,
+    ):
+        monkeypatch.setattr(transaction_waits.TransactionWaits, "wait", noted_wait)
+        responses = search(channel, "busy")
+        assert waiting.wait(LIMIT_S)
+        second.begin_transaction()
+        second.send_and_wait("busy", "later")
+        first.commit_transaction()
+        responses = list(responses)
+        second.abort_transaction()
+    assert [hit.record.offset for one in responses for hit in one.hits] == [*STABLE, *UNSTABLE]
+    assert not responses[-1].progress.failures
 
 
 def test_a_search_neither_matches_nor_counts_aborted_records(channel):

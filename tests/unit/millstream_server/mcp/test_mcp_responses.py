@@ -70,16 +70,15 @@ def test_a_report_passes_on_every_kind_of_warning_as_data():
         until_ms=60_000,
         hints=("too few", "too many"),
         negated_hints=("too many",),
-        transaction_hints=("open transaction",),
         warnings=("no such field",),
         removing_policies={"noise": "A policy drops lines."},
     )
     response = response_to(new_report(progress, 0, has_hits=True))
     assert response.notes.startswith("INCOMPLETE: 12 of 40 partitions")
     assert "1970-01-01T00:00:00.000Z to 1970-01-01T00:01:00.000Z" in response.notes
-    assert response.warnings[:2] == ["open transaction", "no such field"]
-    assert response.warnings[2].endswith("logs:9 and 2 more completely: no leader")
-    assert response.warnings[3:] == ["Lines may be missing. A policy drops lines.", "too many"]
+    assert response.warnings[0] == "no such field"
+    assert response.warnings[1].endswith("logs:9 and 2 more completely: no leader")
+    assert response.warnings[2:] == ["Lines may be missing. A policy drops lines.", "too many"]
     assert "too few" in new_report(progress, 0, has_hits=False).warnings
 
 

@@ -84,7 +84,7 @@ function Notices({ progress, part, kind }: Result & { kind: Kind }) {
   if (!progress) return null;
   const isExplained = kind === Kind.ROUTES && !part;
   const hints = part || isExplained ? progress.negatedHints : progress.hints;
-  const texts = new Set([...progress.warnings, ...progress.transactionHints, ...hints]);
+  const texts = new Set([...progress.warnings, ...hints]);
   const warnings = [...texts]
     .filter((text) => !isAboutHiddenTopics(text) && !unreadableSummary(text))
     .filter((text) => !progress.notes.includes(text))

@@ -115,19 +115,12 @@ export function Problems({ spec, search }: Pick<Props, "spec" | "search">) {
   const gaps = hits.gaps.length ? hits.gaps : counts.gaps;
   const isEmpty = !hits.lines.length && hits.activity !== "searching";
   const queryHints = (isEmpty ? hits.progress?.hints : hits.progress?.negatedHints) ?? [];
-  // In a live search with lines, the notice would come and go with every transaction.
-  const isFlowing = hits.progress?.following && !isEmpty;
-  const hidden = isFlowing ? [] : (hits.progress?.transactionHints ?? []);
   const warnings = warningsOf(search);
   const advice = adviceOf(search);
   const shownElsewhere = [...(hits.progress?.notes ?? []), ...(hits.progress?.warnings ?? [])];
   const note = routineWarning(spec.topics, warnings);
   const hints = [
-    ...new Set([
-      ...warnings,
-      ...hidden,
-      ...queryHints.filter((hint) => !shownElsewhere.includes(hint)),
-    ]),
+    ...new Set([...warnings, ...queryHints.filter((hint) => !shownElsewhere.includes(hint))]),
   ].filter((one) => one !== note);
   const message = (source.failure?.message ?? "").replace(/^query: column/, "Column");
   return (

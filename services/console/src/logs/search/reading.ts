@@ -17,16 +17,17 @@ export async function readBounds(
   topic: string,
   partition: number,
   signal: AbortSignal,
-): Promise<[first: bigint, end: bigint]> {
+  waitForTransactions = false,
+): Promise<[first: bigint, end: bigint, incomplete?: string]> {
   const queries = (["earliest", "latest"] as const).map((end) => ({
     topic,
     partition,
     position: { kind: { case: end, value: true } },
   }));
-  const { answers } = await broker.listOffsets({ queries }, { signal });
+  const { answers } = await broker.listOffsets({ queries, waitForTransactions }, { signal });
   checkResults(answers.slice(-1));
   const [first = 0n, end = 0n] = answers.map((answer) => answer.offset);
-  return [first, end];
+  return [first, end, answers.at(-1)?.incomplete];
 }
 
 /** Reads the records from `before` offsets before a place to `after` offsets after it. */

@@ -100,9 +100,7 @@ export function TraceDialog({ id, timeMs, isExample, onClose }: Props) {
         {({ entries, summary, progress }) => (
           <>
             <UnreadPartitions failures={progress?.failures ?? []} />
-            <Warnings
-              texts={[...(progress?.warnings ?? []), ...(progress?.transactionHints ?? [])]}
-            />
+            <Warnings texts={progress?.warnings ?? []} />
             {summary?.notes[0] && <Notice tone="info">{withCode(summary.notes.join(" "))}</Notice>}
             <RemovalNote policies={progress?.removingPolicies ?? []} />
             {summary && entries.length ? (

@@ -6,6 +6,8 @@
  * with too many hits is read again in smaller parts.
  */
 
+import { create } from "@bufbuild/protobuf";
+import { SearchFailureSchema } from "@millstream/v1/search_service_pb";
 import { failureOf } from "../../api/failure";
 import type { Line, RecordAddress } from "../../logs/model/line";
 import { type FeedState, FIRST_STATE } from "../../logs/search/feed";
@@ -22,7 +24,7 @@ const HITS_MAX = 500n;
 export class OffsetFeed {
   readonly state = new Store<FeedState>(FIRST_STATE);
   #running?: AbortController;
-  #bounds?: [first: bigint, end: bigint];
+  #bounds?: Awaited<ReturnType<typeof readBounds>>;
   /** The border between the offsets that have been read and the others. */
   #border: bigint;
   #span = FIRST_SPAN;
@@ -67,12 +69,14 @@ export class OffsetFeed {
 
   async #readRange(signal: AbortSignal): Promise<Partial<FeedState>> {
     const { topic, partition } = this.place;
-    this.#bounds ??= await this.calls.readBounds(topic, partition, signal);
-    const [first, end] = this.#bounds;
+    this.#bounds ??= await this.calls.readBounds(topic, partition, signal, true);
+    const [first, end, message] = this.#bounds;
     const within = (offset: bigint) => (offset < first ? first : offset > end ? end : offset);
     const near = within(this.#border);
     const far = within(this.isBackward ? near - this.#span : near + this.#span);
-    if (near === far) return { hasMore: false };
+    const isCutOff = message && (this.isBackward ? this.#border > end : far === end);
+    const hidden = isCutOff ? [create(SearchFailureSchema, { topic, partition, message })] : [];
+    if (near === far) return { hasMore: false, gaps: [...this.state.get().gaps, ...hidden] };
     const [startOffset, endOffset] = this.isBackward ? [far, near] : [near, far];
     const request = {
       topics: [topic],
@@ -102,7 +106,7 @@ export class OffsetFeed {
     return {
       lines: [...lines, ...found],
       hasMore: far !== (this.isBackward ? first : end),
-      gaps: [...gaps, ...(progress?.failures ?? [])],
+      gaps: [...gaps, ...hidden, ...(progress?.failures ?? [])],
       progress: progress && { ...progress, warnings: [...unreadable, ...progress.warnings] },
     };
   }

@@ -45,8 +45,7 @@ function whyEmpty({ start, filter, page }: Selection, { activity, failure, gaps 
 function Notices({ records: { state, rows, isLoading } }: { records: RecordsPage }) {
   const { progress, failure, gaps } = state;
   const hints = rows.length || isLoading ? progress?.negatedHints : progress?.hints;
-  const hidden = progress?.following ? [] : progress?.transactionHints;
-  const warnings = [...new Set([progress?.warnings ?? [], hidden ?? [], hints ?? []].flat())];
+  const warnings = [...new Set([progress?.warnings ?? [], hints ?? []].flat())];
   const activity = state.activity === "stopped" ? "stopped" : "running";
   return (
     <>

@@ -46,7 +46,7 @@ def follow(session: SearchSession, form: str, since_ms: int | None, last: int | 
                     del stored[: len(future)]
             writer.write(stored[::-1])
             warnings.update(progress.warnings)
-            for hint in (*progress.transaction_hints, *progress.hints):
+            for hint in progress.hints:
                 session.screen.hint(hint)
             _note_waiting(session)
         writer.write([hit for hit in hits if hit not in added] if added else hits)

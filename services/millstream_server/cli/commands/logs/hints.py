@@ -51,7 +51,6 @@ def conclude(session: SearchSession, arguments: Sequence[str]) -> None:
 
 def hints_after(session: SearchSession, arguments: Sequence[str]) -> Iterator[str]:
     """Yield the hints for a finished search, whose query consists of these arguments."""
-    yield from session.progress.transaction_hints
     if session.hits:
         yield from session.progress.negated_hints
         yield from session.progress.warnings

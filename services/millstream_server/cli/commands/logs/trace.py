@@ -80,7 +80,7 @@ def trace(
     for note in found.notes:
         screen.note(note)
     session.report_policies()
-    for hint in (*progress.transaction_hints, *progress.hints):
+    for hint in progress.hints:
         screen.hint(hint)
     if session.is_incomplete or not found:
         raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)

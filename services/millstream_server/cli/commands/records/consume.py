@@ -1,7 +1,7 @@
 """``millstream consume``: reads records and writes them to stdout."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from itertools import chain
 from operator import itemgetter
@@ -12,12 +12,13 @@ import typer
 
 from millstream.shared.units.formats import format_timestamp
 from millstream.shared.units.times import parse_age_or_timestamp_ms
-from millstream.shared.wording import counted
+from millstream.shared.wording import incomplete_read
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.gateway import COMMITTED, UNCOMMITTED
 from millstream_server.cli.admin.record_decoder import RecordDecoder
 from millstream_server.cli.commands.records.consume_progress import EndOfLog
+from millstream_server.cli.commands.records.transaction_notes import noting_transactions
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
@@ -128,8 +129,9 @@ def consume(
         typer.Option(
             "--isolation-level",
             metavar="LEVEL",
-            help="`read_committed` (the default) skips aborted transactions, and ends at the start "
-            "of the oldest open one. `read_uncommitted` reads their records too.",
+            help="`read_committed` (the default) skips aborted transactions, and waits for open "
+            "ones. If one still hides finished records after five seconds, a read to the end "
+            "fails. `read_uncommitted` reads the records of all transactions.",
         ),
     ] = "",
     record_format: Annotated[
@@ -296,7 +298,7 @@ def _read_newest(
     without a record, so a partition may have to be read from further back."""
     with invocation.admin() as admin:
         partition_ids = _partition_ids(admin, topics, chosen)
-        bounds = _readable_bounds(invocation, admin, partition_ids)
+        bounds, hidden = _readable_bounds(invocation, admin, partition_ids, to_the_end=True)
     kept, distance = _Newest(writer, count), count
     while partition_ids:
         starts = {
@@ -311,6 +313,7 @@ def _read_newest(
         }
         partition_ids, distance = list(bounds), distance * _WIDENING
     writer.write(kept.batches())
+    _check_complete(hidden)
 
 
 def _read_assigned(
@@ -330,20 +333,22 @@ def _read_assigned(
     level = invocation.consumer_config({}).isolation_level
     with invocation.admin() as admin:
         partition_ids = _partition_ids(admin, topics, chosen)
+        exit_at_end = exit_at_end or until_ms is not None
+        bounds, hidden = _readable_bounds(invocation, admin, partition_ids, to_the_end=exit_at_end)
         starts = gateway.resolve_positions(admin, partition_ids, start, level)
-        ends = _ends(_readable_bounds(invocation, admin, partition_ids))
+        ends = _ends(bounds)
         _note_starts_beyond_end(invocation, starts, ends)
-        if until_ms is not None and period is not None:
-            # Timestamps are not ordered, so any later record can belong to the period.
-            exit_at_end = True
-        elif until_ms is not None:
+        # Timestamps are not ordered, so any later record can belong to a period.
+        if until_ms is not None and period is None:
             later = gateway.offsets_at(admin, partition_ids, until_ms, level)
             ends = {
                 partition_id: _or(later.get(partition_id), end)
                 for partition_id, end in ends.items()
             }
-            wanted, exit_at_end = _before(ends), True
-    _read_from(invocation, partition_ids, starts, ends, number, exit_at_end, writer, wanted)
+            wanted = _before(ends)
+            hidden = {place: cause for place, cause in hidden.items() if later.get(place) is None}
+    if _read_from(invocation, partition_ids, starts, ends, number, exit_at_end, writer, wanted):
+        _check_complete(hidden)
 
 
 def _partition_ids(admin: Any, topics: list[str], chosen: list[int] | None) -> list[PartitionId]:
@@ -359,28 +364,19 @@ def _partition_ids(admin: Any, topics: list[str], chosen: list[int] | None) -> l
 
 
 def _readable_bounds(
-    invocation: Invocation, admin: Any, partition_ids: Sequence[PartitionId]
-) -> dict[PartitionId, tuple[int, int]]:
-    """Return the bounds for the consumer's isolation level, and print a note if a transaction holds
-    back records."""
-    bounds = gateway.log_bounds(admin, partition_ids)
-    if invocation.consumer_config({}).isolation_level == UNCOMMITTED:
-        return bounds
-    # In this order, records that arrive between the two lookups do not count as held back.
-    stable = gateway.log_bounds(admin, partition_ids, COMMITTED)
-    held = [
-        partition
-        for partition, (_, end) in stable.items()
-        if partition in bounds and end < bounds[partition][1]
-    ]
-    if held:
-        (topic, partition), others = held[0], len(held) - 1
-        more = f", and in {counted(others, 'other partition')}" if others else ""
-        invocation.output.note(
-            f"an open transaction holds back the records from offset {stable[held[0]][1]} of "
-            f"{topic}:{partition}{more}; see `millstream transaction list --topic {topic}`"
-        )
-    return stable
+    invocation: Invocation, admin: Any, partition_ids: Sequence[PartitionId], *, to_the_end: bool
+) -> tuple[dict[PartitionId, tuple[int, int]], dict[PartitionId, str]]:
+    """Return the bounds for the consumer's isolation level, and a message for each partition where
+    an open transaction hides finished records from a read to the end."""
+    level = invocation.consumer_config({}).isolation_level
+    if to_the_end:
+        return gateway.finished_bounds(admin, partition_ids, level)
+    return gateway.log_bounds(admin, partition_ids, level), {}
+
+
+def _check_complete(hidden: Mapping[PartitionId, str]) -> None:
+    if hidden:
+        raise CommandError(incomplete_read("the output", list(hidden.values())))
 
 
 def _ends(bounds: Mapping[PartitionId, tuple[int, int]]) -> dict[PartitionId, int]:
@@ -396,7 +392,8 @@ def _read_from(
     exit_at_end: bool,
     writer: _Sink,
     wanted: _Filter | None = None,
-) -> None:
+) -> bool:
+    """Read without joining a group. Returns as ``_read_all`` does."""
     from millstream import TopicPartition
 
     progress = EndOfLog(ends if exit_at_end else None, starts)
@@ -410,12 +407,13 @@ def _read_from(
     # Records in the pipe may be committed before they are read, so do not enlarge it in that case.
     if not commits and backlog > _RECORDS_PER_POLL:
         enlarge_pipe(invocation.output.stdout)
-    with invocation.consumer(config) as consumer:
+    notes = nullcontext() if exit_at_end else noting_transactions(invocation, partition_ids)
+    with invocation.consumer(config) as consumer, notes:
         consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
         for partition_id, position in starts.items():
             consumer.seek(TopicPartition(*partition_id), position)
         wait_s_max = invocation.timeout_s if exit_at_end else None
-        _read_all(
+        is_at_end = _read_all(
             consumer,
             progress,
             number,
@@ -426,6 +424,7 @@ def _read_from(
         )
         if commits:
             consumer.commit()
+    return is_at_end
 
 
 def _commits(invocation: Invocation, config: Mapping[str, Any]) -> bool:
@@ -470,7 +469,7 @@ def _read_as_member(
     with invocation.admin() as admin:
         partition_ids = _partition_ids(admin, topics, None)
         committed = gateway.committed_offsets(admin, group)
-        bounds = _readable_bounds(invocation, admin, partition_ids)
+        bounds, hidden = _readable_bounds(invocation, admin, partition_ids, to_the_end=exit_at_end)
     starts = {
         partition_id: committed[partition_id]["offset"] if partition_id in committed else begin
         for partition_id, (begin, end) in bounds.items()
@@ -480,15 +479,19 @@ def _read_as_member(
     if invocation.dry_run:
         # Joining would rebalance the group and take partitions from its members.
         starts = {name: max(starts.get(name, end), begin) for name, (begin, end) in bounds.items()}
-        _read_from(invocation, partition_ids, starts, ends, number, exit_at_end, writer)
+        if _read_from(invocation, partition_ids, starts, ends, number, exit_at_end, writer):
+            _check_complete(hidden)
         return
     progress = EndOfLog(ends if exit_at_end else None, starts)
-    with invocation.consumer(config) as consumer:
+    notes = nullcontext() if exit_at_end else noting_transactions(invocation, partition_ids)
+    with invocation.consumer(config) as consumer, notes:
         names = [topic for topic in topics if not is_pattern(topic)]
         consumer.subscribe(names, pattern=expression or None)
-        _read_all(consumer, progress, number, writer, commits=True, shared=True)
+        is_at_end = _read_all(consumer, progress, number, writer, commits=True, shared=True)
         if _commits(invocation, config):
             consumer.commit()
+    if is_at_end:
+        _check_complete(hidden)
 
 
 def _read_all(
@@ -501,8 +504,8 @@ def _read_all(
     shared: bool = False,
     wanted: _Filter | None = None,
     wait_s_max: float | None = None,
-) -> None:
-    """Read until ``number`` records or the end offsets are reached.
+) -> bool:
+    """Read ``number`` records and return False, or reach the end offsets and return True.
 
     ``commits`` is True if the consumer may commit its position. With ``shared``, only the
     partitions assigned to this group member must reach their end. Records that ``wanted`` rejects
@@ -513,7 +516,7 @@ def _read_all(
     while True:
         owned = consumer.assignment() if shared and progress.unfinished else None
         if progress.is_reached(owned):
-            return
+            return True
         batches = _poll_records(consumer, left) if commits else _poll_batches(consumer, writer)
         if batches:
             kept = batches
@@ -523,7 +526,7 @@ def _read_all(
                 kept, left = _first(kept, left)
             writer.write(kept)
             if number and not left:
-                return
+                return False
             arrived_s = monotonic()
             progress.moved_to(
                 {(batch.topic, batch.partition): batch.offsets[-1] + 1 for batch in batches}

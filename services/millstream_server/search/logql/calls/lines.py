@@ -85,7 +85,8 @@ async def follow_lines(
         yield LogLines(stored.entries[::-1], stored.warnings)
         del stored
         while response is not None:
-            yield LogLines(_entries_in(response), failures_in(response.progress))
+            warnings = [*failures_in(response.progress), *response.progress.transaction_hints]
+            yield LogLines(_entries_in(response), warnings)
             response = await anext(responses, None)
 
 

@@ -148,7 +148,8 @@ class StandingCalls:
         self, leader: int | None, partitions: list[StandingPartition], round_ms: int
     ) -> None:
         places = [partition.place for partition in partitions]
-        call = self.leaders.log_ranges(places, wait=False)
+        is_test = not (self._progress.is_live or self._is_urgent)
+        call = self.leaders.log_ranges(places, wait=False, wait_for_transactions=is_test)
         if leader is not None and leader != self._routing.node_id:
             call = unless_fenced(call, leader, lambda: self._routing.image)
         try:
@@ -163,6 +164,9 @@ class StandingCalls:
                 partition.failure = ReadFailure(log.message, self._now_ms(), partition.failure)
             else:
                 self._enqueue(self._progress.polled(partition, log, round_ms))
+                if is_test and log.HasField("blocking"):
+                    cause = self.leaders.blocking_message(partition.place, log)
+                    self._progress.warn(f"The test is incomplete: {cause}.", round_ms)
 
     def _enqueue(self, scans: Iterable[SharedScan]) -> None:
         for scan in scans:

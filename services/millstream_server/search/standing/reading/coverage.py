@@ -115,7 +115,7 @@ class Coverage:
             if cursor.covered_ms >= end_ms:
                 continue
             if partition.failure is None and partition.visible_ms < end_ms <= partition.polled_ms:
-                yield WindowGap("transaction", transaction_message(partition))
+                yield WindowGap("transaction", _transaction_message(partition))
             else:
                 yield _unread(partition, partition.failure, is_new=cursor.offset is not None)
         for chunk in self.pending:
@@ -125,7 +125,7 @@ class Coverage:
             yield WindowGap("lost", self._loss[2])
 
 
-def transaction_message(partition: StandingPartition) -> str:
+def _transaction_message(partition: StandingPartition) -> str:
     """Explain that an open transaction hides lines."""
     return (
         f"an open transaction hides the newest lines of {as_code(partition.name)}; see "

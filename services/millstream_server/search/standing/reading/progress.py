@@ -15,7 +15,6 @@ from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.gather.position import PartitionRange
 from millstream_server.search.standing.arrivals.ranges import ArrivalRange, LineSelection
 from millstream_server.search.standing.arrivals.topic import TopicArrivals, TopicArrivalState
-from millstream_server.search.standing.reading.coverage import transaction_message
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.scans import (
@@ -118,11 +117,14 @@ class StandingProgress:
             self._reset_readers_of(partition)
             partition.forget_surveys()
         partition.update(log, round_ms)
-        if log.has_open_transaction and not self.is_live:  # One round cannot tell if it is stuck.
+        if not self.is_live:  # There is no later round that could wait for a transaction.
             partition.visible_ms = round_ms
-            for reader in self._readers():
-                reader.warn(f"Lines may be missing: {transaction_message(partition)}.", round_ms)
         return self.extend(partition)
+
+    def warn(self, text: str, round_ms: int) -> None:
+        """Add a warning to every query."""
+        for reader in self._readers():
+            reader.warn(text, round_ms)
 
     def extend(self, partition: StandingPartition) -> list[SharedScan]:
         """Return the scans with which the queries reach the reported end of a partition."""

@@ -1010,7 +1010,8 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
   negatedHints: string[];
 
   /**
-   * Sentences for people about records that open transactions hide. Show them even if there are hits.
+   * With `follow`, the subset of `warnings` about the open transactions that the search waits for. Any other search waits briefly for
+   * a transaction that hides finished records, and then reports the failure OFFSET_NOT_AVAILABLE.
    *
    * @generated from field: repeated string transaction_hints = 13;
    */

@@ -10,14 +10,19 @@ import pytest
 from millstream import (
     Admin,
     Consumer,
+    IncompleteSearchError,
     InvalidTransactionStateError,
     NewTopic,
     OffsetSpec,
     Producer,
     TopicPartition,
     TransactionAbortedError,
+    search,
 )
 from millstream.testing import Cluster
+from millstream_server.broker.replicas import transaction_waits
+from millstream_server.cli.commands.records import transaction_notes
+from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.main import main
 from tests.waiting import wait_until
 
@@ -86,9 +91,10 @@ def name(request):
 
 
 @pytest.fixture
-def producer(operator, name):
+def producer(operator, name, monkeypatch):
     """The producer of the open transaction in this log: committed (0), a marker, aborted (2), a
     marker, open (4), and plain (5), which is not part of a transaction."""
+    monkeypatch.setattr(transaction_waits, "WAIT_MS", 50)
     operator.admin.create_topics([NewTopic(name, 1)])
     with operator.producer(name) as producer:
         with producer.transaction():
@@ -104,19 +110,19 @@ def producer(operator, name):
         successor.init_transactions()  # This aborts a transaction that is still open.
 
 
-def test_consume_ends_at_an_open_transaction_unless_it_reads_uncommitted(operator, producer, name):
+def test_consume_fails_at_an_open_transaction_unless_it_reads_uncommitted(operator, producer, name):
     now_ms = time.time_ns() // 1_000_000 + 1
     wait_until(lambda: time.time() * 1000 > now_ms + 1)
     everything = ["committed", "aborted", "open", "plain"]
     for options in ("-e", "--last 4", f"--until {now_ms}", f"--since 1h --until {now_ms}"):
         result = operator.run(f"consume {name} {options}")
-        assert (result.code, result.out) == (0, "committed\n"), options
-        assert f"holds back the records from offset 4 of {name}:0" in result.err
+        assert (result.code, result.out) == (1, "committed\n"), options
+        assert f"transaction `{name}` hides the records of `{name}:0` from offset 4" in result.err
         assert operator.words(f"consume {name} {options} {UNCOMMITTED}") == everything, options
-    assert operator.words(f"consume {name} --last 1") == ["committed"]
+    assert operator.words(f"consume {name} -e -n 1") == ["committed"]
     assert operator.words(f"consume {name} --last 1 {UNCOMMITTED}") == ["plain"]
-    assert operator.words(f"consume {name} -e -o 5") == []
-    assert operator.words(f"consume {name} -e -g {name}") == ["committed"]
+    assert operator.run(f"consume {name} -e -o 5")[:2] == (1, "")
+    assert operator.run(f"consume {name} -e -g {name}")[:2] == (1, "committed\n")
 
     producer.commit_transaction()
     operator.wait_for_markers(name)
@@ -124,14 +130,29 @@ def test_consume_ends_at_an_open_transaction_unless_it_reads_uncommitted(operato
     assert operator.words(f"consume {name} -e -g {name}") == ["open", "plain"]
 
 
-def test_a_search_with_hits_reports_the_hidden_lines(operator, producer, name):
-    for options in ("", "--count", "--count-by service"):
-        result = operator.run(f"search {name} {options}")
-        assert result.code == 0, options
-        assert f"`{name}:0` are hidden until an open transaction" in result.err, options
+def test_consume_says_which_transaction_it_waits_for(operator, producer, name, monkeypatch):
+    notes = []
+
+    def commit_after(output, text):
+        notes.append(text)
+        producer.commit_transaction()
+
+    monkeypatch.setattr(transaction_notes, "_FIRST_CHECK_S", 0)
+    monkeypatch.setattr(Output, "note", commit_after)
+    assert operator.words(f"consume {name} -n 3") == ["committed", "open", "plain"]
+    assert f"transaction `{name}` hides" in notes[0]
+
+
+def test_a_search_behind_an_open_transaction_is_incomplete(operator, producer, name):
+    for command in ("search", "search --count", "search --count-by service", "fields", "patterns"):
+        result = operator.run(f"{command} {name}")
+        assert result.code == 2, command
+        assert f"transaction `{name}` hides the records of `{name}:0`" in result.err, command
+    with pytest.raises(IncompleteSearchError, match=f"transaction `{name}` hides"):
+        list(search(name, bootstrap_servers=operator.cluster.bootstrap_servers))
     producer.commit_transaction()
     operator.wait_for_markers(name)
-    assert "hidden" not in operator.run(f"search {name}").err
+    assert operator.words(f"search {name} --count") == ["3"]
 
 
 def test_a_group_shows_its_pending_offsets_and_leads_to_their_transaction(operator, producer, name):
@@ -228,7 +249,7 @@ def test_a_marker_that_an_unclean_election_lost_is_replaced_by_an_abort(capsys):
         first = TopicPartition("orders", 0)
         wait_until(lambda: admin.list_offsets({first: OffsetSpec.latest()})[first].offset == 2)
 
-        assert operator.words("consume orders -e") == []
+        assert operator.run("consume orders -e")[:2] == (1, "")
         assert operator.json("transaction list") == []
         cluster.advance(601)
         wait_until(lambda: "over ten minutes (orders:0)" in operator.run("health").out)
