@@ -67,6 +67,11 @@ def quoted(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
+def sql_literal(text: str) -> str:
+    """Return a text as a string of SQL."""
+    return "'" + text.replace("'", "''") + "'"
+
+
 def column_name_of(field_name: str) -> str:
     """Return the column of a field. A line's own ``offset`` must not hide that of its record."""
     return _OWN_PREFIX + field_name if folded(field_name) in FIXED_COLUMNS else field_name

@@ -25,7 +25,7 @@ from millstream import SearchHit
 from millstream.shared.tooling.hits import as_batch, hits_schema
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.sql.catalog import Selection
-from millstream_server.sql.columns import BYTES_COLUMN, TABLE, ValueTally, quoted
+from millstream_server.sql.columns import BYTES_COLUMN, TABLE, ValueTally, quoted, sql_literal
 from millstream_server.sql.event_levels import EventLevels
 
 #: DuckDB 1.5 reports a table such as ``logs.shop.eu`` with this, as an error of the binder.
@@ -210,7 +210,7 @@ class Database:
             f"SELECT min(level) FROM {_read_parquet(self._path)} WHERE {_EVENT_LEVEL} IS NULL "
             "GROUP BY lower(level) HAVING min(level) != max(level)"
         ).fetchall()
-        literals = [_literal(spelling) for (spelling,) in spellings if "\0" not in spelling]
+        literals = [sql_literal(spelling) for (spelling,) in spellings if "\0" not in spelling]
         united = (f"CASE WHEN lower(level) = lower({each}) THEN {each} END" for each in literals)
         return f"coalesce({', '.join([_EVENT_LEVEL, *united, 'level'])})"
 
@@ -222,12 +222,8 @@ class Database:
         return selection.all_columns and self._value(query) > 0
 
 
-def _literal(text: str) -> str:
-    return "'" + text.replace("'", "''") + "'"
-
-
 def _read_parquet(path: Path) -> str:
-    return f"read_parquet({_literal(str(path))}, hive_partitioning = false)"
+    return f"read_parquet({sql_literal(str(path))}, hive_partitioning = false)"
 
 
 def _thread_count() -> int:

@@ -27,8 +27,13 @@ class EventLevels:
     ranks: dict[str, int] = field(default_factory=dict)
     #: True if an event has a level.
     exist: bool = False
-    #: True if a log line has a level.
-    has_severities: bool = False
+    #: The levels of log lines by their lower case, each in the spelling that the column has.
+    of_lines: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def has_severities(self) -> bool:
+        """True if a log line has a level."""
+        return bool(self.of_lines)
 
     @property
     def are_alone(self) -> bool:
@@ -37,9 +42,9 @@ class EventLevels:
 
     def add(self, hits: Sequence[SearchHit], shown: Sequence[str | None]) -> list[str | None]:
         """Add lines with their core field ``level``. Returns the level of each, if an event."""
-        self.has_severities |= any(
-            level is not None for hit, level in zip(hits, shown, strict=True) if not hit.is_event
-        )
+        of_lines = {level for hit, level in zip(hits, shown, strict=True) if not hit.is_event}
+        for level in (each for each in of_lines if each is not None):
+            self.of_lines[level.lower()] = min(level, self.of_lines.get(level.lower(), level))
         texts = [self.column.text_in(hit.parsed_fields()) if hit.is_event else None for hit in hits]
         counts = Counter(text for text in texts if text is not None)
         self.exist |= bool(counts)

@@ -42,9 +42,8 @@ _TWO_LEVELS = (
     "use --query 'level>=warning', or name the level of only one table, as in logs.level"
 )
 _MIXED_LEVELS = (
-    "both log lines and events have a level, so the column is text that is ordered by severity, "
-    "and only =, IN and LIKE ignore its case; for the events' own values, use @written.level or "
-    "select only their topics"
+    "both log lines and events have a level, so the column is text that is ordered by severity; "
+    "for the events' own values, use @written.level or select only their topics"
 )
 
 

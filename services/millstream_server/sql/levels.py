@@ -7,7 +7,8 @@ The SQL may also have a column ``level`` of its own, with other values. The text
 which column a condition means, so each rewritten condition must be right for both.
 
 An event keeps its level as it is written. As in a search, ``level = 'debug'`` does not find its
-``fine``, whereas ``level <= 'debug'`` asks for severities and does.
+``fine``, whereas ``level <= 'debug'`` asks for severities and does. A custom level of an event
+matches only in its own letter case.
 """
 
 import operator
@@ -16,6 +17,7 @@ from collections.abc import Callable
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.formats.level_names import LEVELS, rank_of
+from millstream_server.sql.columns import sql_literal
 from millstream_server.sql.event_levels import EventLevels
 from millstream_server.sql.statement import TOKEN
 
@@ -34,7 +36,7 @@ _CONDITION = re.compile(
     rf"|in\s*[(\[](?P<list>\s*{_TEXT}(?:\s*,\s*{_TEXT})*)\s*[)\]])))"
     rf"|(?:{_COLUMN}\s*(?:!?~|(?:not\s+)?(?:similar\s+to|glob))|regexp_\w+\(\s*{_COLUMN}\s*,)"
     rf"\s*(?P<pattern>{_TEXT})(?!\s*,\s*'i')"
-    rf"|(?P<before_like>{_COLUMN}\s+(?:not\s+)?)like\b"
+    rf"|(?P<liked>{_COLUMN})\s+(?P<unlike>not\s+)?like\s*(?P<like>{_TEXT})(?!\s*escape\b)"
     # Other tokens are matched only so that no condition is found within them.
     rf"|set\s+level\b|{TOKEN.pattern}",
     re.IGNORECASE | re.DOTALL,
@@ -67,7 +69,8 @@ def with_level_conditions(
         if rank is None:
             if not has_other_values:
                 warn(f"{literal} is not a known level; {_KNOWN}")
-            return [literal]
+            of_lines = events.of_lines.get(literal[1:-1].lower()) if folds_case else None
+            return [literal] if of_lines is None or call else [literal, sql_literal(of_lines)]
         usual = repr(_NAMES[rank].lower() if call.lower().startswith("lower") else _NAMES[rank])
         if has_own_level and usual in text and usual.upper() != literal.upper():
             warn(f"the SQL has both {literal} and {usual}, so they are different levels here")
@@ -80,7 +83,8 @@ def with_level_conditions(
         if events.are_alone and (call or has_own_level):
             return found[0]
         accepted = dict.fromkeys(each for one in literals for each in spellings(one, call))
-        is_folded = folds_case and not call and any(one.lower() != one.upper() for one in literals)
+        known = [literal for literal in literals if rank_of(literal[1:-1]) is not None]
+        is_folded = folds_case and not call and any(one.lower() != one.upper() for one in known)
         if accepted.keys() == set(literals) and not is_folded:
             return found[0]
         value = f"{call}{found['column']})" if call else column_text(found)
@@ -89,7 +93,7 @@ def with_level_conditions(
             value, is_negated = f"coalesce({value}, '')", "not" not in sign
         negation = "NOT " if is_negated else ""
         if is_folded:
-            lowered = ", ".join(f"lower({literal})" for literal in literals)
+            lowered = ", ".join(f"lower({literal})" for literal in known)
             return (
                 f"({negation}({value} IN ({', '.join(accepted)}) OR lower({value}) IN ({lowered})))"
             )
@@ -110,8 +114,11 @@ def with_level_conditions(
         return f"upper({column_text(found)}) {found['negation'] or ''}IN [{literals}]"
 
     def replacement(found: re.Match[str]) -> str:
-        if found["before_like"] and folds_case:
-            return f"{found['before_like']}ILIKE"
+        if found["liked"] and folds_case and events.of_lines:
+            column, pattern = found.group("liked", "like")
+            of_lines = ", ".join(map(sql_literal, events.of_lines.values()))
+            in_any_case = f"{column} IN ({of_lines}) AND {column} ILIKE {pattern}"
+            return f"({found['unlike'] or ''}({column} LIKE {pattern} OR {in_any_case}))"
         if not found["column"]:
             if not events.are_alone and (warning := _warning_of_plain_text(found)):
                 warn(warning)

@@ -481,9 +481,11 @@ def test_a_partition_without_a_leader_makes_the_command_fail(capfd):
             producer.send("logs", "n=1", partition=1)
         cluster.stop(cluster.leader("logs", 1))
         code = main(["sql", "select count(*) n from logs", "-b", servers, "--timeout", "2s"])
-    out, err = capfd.readouterr()
-    assert (code, out) == (2, '{"n":1}\n')
-    assert "logs:1 could not be searched completely" in err
+        out, err = capfd.readouterr()
+        assert (code, out) == (2, '{"n":1}\n')
+        assert "logs:1 could not be searched completely" in err
+        assert main(["consume", "logs", "-e", "-b", servers]) == 1
+        assert "the output is incomplete: logs:1 is unavailable" in capfd.readouterr().err
 
 
 @pytest.mark.full

@@ -366,12 +366,18 @@ def _partition_ids(admin: Any, topics: list[str], chosen: list[int] | None) -> l
 def _readable_bounds(
     invocation: Invocation, admin: Any, partition_ids: Sequence[PartitionId], *, to_the_end: bool
 ) -> tuple[dict[PartitionId, tuple[int, int]], dict[PartitionId, str]]:
-    """Return the bounds for the consumer's isolation level, and a message for each partition where
-    an open transaction hides finished records from a read to the end."""
+    """Return the bounds for the consumer's isolation level, and a message for each partition that
+    a read to the end cannot finish: it is unavailable, or a transaction hides finished records."""
     level = invocation.consumer_config({}).isolation_level
-    if to_the_end:
-        return gateway.finished_bounds(admin, partition_ids, level)
-    return gateway.log_bounds(admin, partition_ids, level), {}
+    if not to_the_end:
+        return gateway.log_bounds(admin, partition_ids, level), {}
+    bounds, hidden = gateway.finished_bounds(admin, partition_ids, level)
+    advice = "`millstream cluster health` shows what is down"
+    return bounds, hidden | {
+        (topic, number): f"{topic}:{number} is unavailable; {advice}"
+        for topic, number in partition_ids
+        if (topic, number) not in bounds
+    }
 
 
 def _check_complete(hidden: Mapping[PartitionId, str]) -> None:
@@ -409,7 +415,9 @@ def _read_from(
         enlarge_pipe(invocation.output.stdout)
     notes = nullcontext() if exit_at_end else noting_transactions(invocation, partition_ids)
     with invocation.consumer(config) as consumer, notes:
-        consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
+        # A read to the end reports an unavailable partition after it has read the others.
+        assigned = starts if exit_at_end else partition_ids
+        consumer.assign([TopicPartition(*partition_id) for partition_id in assigned])
         for partition_id, position in starts.items():
             consumer.seek(TopicPartition(*partition_id), position)
         wait_s_max = invocation.timeout_s if exit_at_end else None
