@@ -58,8 +58,7 @@ def policy_in_any_case(record: PolicyRecord) -> PolicyRecord:
 
 def migrated(catalog: Catalog) -> Catalog:
     """Return a catalog whose queries keep their earlier meaning. A rewritten item gets a new
-    revision, so that an editor who has read it before cannot undo the rewrite by accident. The
-    catalog always gets one, so that a change which was planned before is planned again."""
+    revision, so that an editor who has read it before cannot undo the rewrite by accident."""
     change = catalog.snapshot()
     change.ClearField("ended_policies")
     for record in change.policies:
@@ -75,6 +74,8 @@ def migrated(catalog: Catalog) -> Catalog:
         if dashboard != catalog.dashboards[dashboard.name]:
             dashboard.revision = max(catalog.revision, dashboard.revision) + 1
     rewritten = catalog.changed(change)
+    if rewritten == catalog:
+        return catalog
     change = ChangeCatalog(revision=catalog.revision + 1)
     for collection in ("policies", "rules", "searches"):
         for name, item in getattr(rewritten, collection).items():

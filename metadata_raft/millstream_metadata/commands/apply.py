@@ -154,7 +154,7 @@ def _raise_metadata_version(builder: ImageBuilder, command: pb.RaiseMetadataVers
             Reason.VERSION_CONFLICT, "a node has registered since the raise was decided"
         )
     check_supported(command.version)
-    if not command.is_initial and builder.metadata_version < EXACT_CASE_VERSION <= command.version:
+    if builder.metadata_version < EXACT_CASE_VERSION <= command.version:
         builder.catalog = exact_case.migrated(builder.catalog)
     builder.metadata_version = command.version
     if command.is_initial:

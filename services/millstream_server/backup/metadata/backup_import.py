@@ -73,9 +73,12 @@ class BackupImport:
                 await self._wait_for_cluster()
                 plan = plan or await self._load()
                 self._failure = ""
-                for request in plan.requests(controller.image):
+                image = controller.image
+                for request in plan.requests(image):
                     if (await controller.execute(request)).stale_catalog:
                         break  # Another write came first, so the revisions must be counted again.
+                    if controller.image.metadata_version != image.metadata_version:
+                        break  # The version decides whether the stored queries are rewritten.
             except (StoreError, ServiceError, points.NoSingleBackupError) as error:
                 reason = str(error).replace("--backup", "restore.backup")
                 action = "to correct the URL, set restore.from and restart every node"

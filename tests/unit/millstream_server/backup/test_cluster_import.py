@@ -44,7 +44,7 @@ def original(*commands):
         images.command(add_topic=topic | orders),
         images.command(add_topic=topic | erasures),
         images.command(change_security={"credentials": [{"user": "ann", "mechanism": 1}]}),
-        images.command(change_catalog={"revision": 2, "destinations": [destination]}),
+        images.command(change_catalog={"revision": 1, "destinations": [destination]}),
         images.command(change_schemas=SCHEMAS),
         *commands,
     )
@@ -73,7 +73,7 @@ def imported(plan, image=None, steps=None):
 
 @pytest.mark.parametrize(("version", "query"), [(17, "case=<any> a=b"), (18, "a=b")])
 def test_the_queries_of_a_backup_keep_their_meaning(version, query):
-    searches = {"revision": 3, "searches": [{"name": "s", "query": "a=b"}]}
+    searches = {"revision": 2, "searches": [{"name": "s", "query": "a=b"}]}
     image = replace(original(images.command(change_catalog=searches)), metadata_version=version)
     assert imported(plan_of(image)).catalog.searches["s"].query == query
 
