@@ -27,7 +27,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.limits import TextBudget
 from millstream_server.schemas.decoding.records import BINARY_KEY_BYTES, Decoders, decode_part
-from millstream_server.schemas.decoding.versions.resolver import FieldResolver
+from millstream_server.schemas.decoding.resolving import Resolver
 
 #: A column has at most this much text before its last value.
 COLUMN_BYTES_MAX = 32 << 20
@@ -68,7 +68,7 @@ def decode_columns(
     values: pa.Array,
     headers: HeaderSets,
     schemas: Decoders,
-    resolver: FieldResolver | None = None,
+    resolver: Resolver | None = None,
 ) -> DecodedColumns | None:
     """Decode binary arrays. Return None, without touching single rows, if no row begins with a
     zero byte or has a schema's header. Raises TooMuchTextError, and what ``schemas`` raises."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 from uuid import UUID
 
 import msgspec
@@ -18,9 +18,7 @@ from millstream.record.schema_ids import (
 from millstream_server.logs.masking.binary import is_binary
 from millstream_server.schemas.decoding.decoder import Decoder
 from millstream_server.schemas.decoding.limits import TextBudget
-
-if TYPE_CHECKING:
-    from millstream_server.schemas.decoding.versions.resolver import FieldResolver
+from millstream_server.schemas.decoding.resolving import Resolver
 
 _Headers = Sequence[tuple[str, bytes | None]]
 
@@ -68,7 +66,7 @@ def decode_record(
     value: bytes | None,
     headers: _Headers,
     schemas: Decoders,
-    resolver: "FieldResolver | None" = None,
+    resolver: Resolver | None = None,
 ) -> DecodedRecord | None:
     """Return None if neither part names a schema. Raises only what ``schemas`` raises."""
     of_value = decode_part(
@@ -87,7 +85,7 @@ def decode_part(
     schemas: Decoders,
     budget: TextBudget,
     is_alone: bool = False,
-    resolver: "FieldResolver | None" = None,
+    resolver: Resolver | None = None,
 ) -> DecodedPart:
     """Decode a key or a value. ``header_name`` is the header that can name its schema.
     ``is_alone`` is True for a key whose value names no schema. Without a ``resolver``, the text has

@@ -1,18 +1,15 @@
 """A worker's copy of the schema registry, and the view of it for one task."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Hashable, Iterable
 from copy import copy
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from millstream.record.schema_ids import SchemaKey, prefix
 from millstream_metadata.schemas import SchemaRegistry, content_of
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.decoder import Decoder, RegisteredSchema
+from millstream_server.schemas.decoding.resolving import Resolver
 from millstream_server.schemas.sources import as_dependencies, referenced
-
-if TYPE_CHECKING:
-    from millstream_server.schemas.decoding.versions.resolver import AppliedEdits, FieldResolver
 
 _DECODERS_MAX = 256
 
@@ -70,10 +67,10 @@ class Schemas:
         #: True once a key was unknown. The record may have arrived before its schema.
         self.met_unknown = False
         #: Adds the fields that a query names to the decoded text. None: the text is as written.
-        self.resolver: FieldResolver | None = None
+        self.resolver: Resolver | None = None
         self._of_task = self
 
-    def with_resolver(self, resolver: "FieldResolver") -> "Schemas":
+    def with_resolver(self, resolver: Resolver) -> "Schemas":
         """Return the view for one query, which reports unknown keys to this one."""
         view = copy(self)
         view.resolver = resolver
@@ -91,7 +88,7 @@ class Schemas:
         self._of_task.met_unknown = True
         return None
 
-    def edits_of(self, uses: Iterable[SchemaUse]) -> "AppliedEdits":
+    def edits_of(self, uses: Iterable[SchemaUse]) -> frozenset[Hashable]:
         """Return how the resolver changes the records with some schemas. Raises RegistryNeeded."""
         return self.resolver.applied(uses) if self.resolver else frozenset()
 

@@ -7,7 +7,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
 from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.schemas.decoding.records import decode_record
-from millstream_server.schemas.decoding.versions.resolver import FieldResolver
+from millstream_server.schemas.decoding.resolving import Resolver
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.collectors import LineCollector
@@ -50,7 +50,7 @@ class ErasureMatchCollector(LineCollector):
                 return rows.count_through(index)
         return len(rows)
 
-    def _needs_default(self, rows: SelectedRows, index: int, renames: FieldResolver) -> bool:
+    def _needs_default(self, rows: SelectedRows, index: int, renames: Resolver) -> bool:
         """True if a record matches only by a default, which is no data of its own."""
         _, _, key, value, headers = rows.stored_record(index)
         topic, parsers = rows.context.topic, rows.context.parsers

@@ -1,21 +1,22 @@
 """Finds the fields that a scan names, which are resolved in all versions of a schema. No I/O."""
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX, shown_name_of
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
-from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.schemas.decoding.registry import Schemas
 from millstream_server.schemas.decoding.versions.named_fields import NamedFields, NamedParts, loose
 from millstream_server.schemas.decoding.versions.resolver import FieldResolver
 from millstream_server.search.language.erasure_query import ErasureQuery
+from millstream_server.search.language.parser import split_positions
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import counted_fields
 from millstream_server.search.scan.messages import filter_of
+from millstream_server.search.statistics.names import parse_statistic
 from millstream_server.search.terms.members import HasMember
 from millstream_server.search.terms.operators import leaves_of
 from millstream_server.search.terms.secrets import HasSecret
@@ -62,19 +63,14 @@ def _named_by(request: pb.SearchSpanRequest) -> NamedParts:
             names += members_read(request)
         else:
             terms.append(compiled(filter_of(request)).term)
-    for term, counted_names in _standing_queries(request):
-        terms.append(term)
-        names += counted_names
-    return named_parts(terms, (name for name in names if name != "*"))
-
-
-def _standing_queries(request: pb.SearchSpanRequest) -> Iterator[tuple[Term | None, list[str]]]:
-    from millstream_server.search.results.standing.query_plan import plan_of
-
     for asked in request.standing.queries:
+        names += asked.fields
         with suppress(ValueError):
-            plan = plan_of(asked, ParserSet.decode(request.parsers))
-            yield plan.term, plan.counted_names
+            terms.append(
+                compiled(filter_of(request)._replace(text=split_positions(asked.query).rest)).term
+            )
+            names += [parse_statistic(asked.statistic).field] if asked.statistic else []
+    return named_parts(terms, (name for name in names if name != "*"))
 
 
 def _plain_name(name: str) -> str:

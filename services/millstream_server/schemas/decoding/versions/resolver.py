@@ -1,6 +1,6 @@
 """Resolves the fields that one query names in the records of one topic. No I/O."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING
 
@@ -17,12 +17,9 @@ from millstream_server.schemas.decoding.versions.named_fields import NamedParts
 if TYPE_CHECKING:
     from millstream_server.schemas.decoding.versions.histories import Histories
 
-#: The edits of all schemas that need any. Texts that were decoded with equal ones are equal.
-type AppliedEdits = frozenset[tuple[SchemaUse, Root, Edits]]
-
 
 class FieldResolver:
-    """The methods raise RegistryNeeded."""
+    """Implements ``Resolver``."""
 
     def __init__(self, schemas: Schemas, topic: str, named: Callable[[], NamedParts]) -> None:
         """``named`` is first called for a record with a schema, so that logs never pay for it."""
@@ -46,7 +43,7 @@ class FieldResolver:
                 self._edits[use] = _histories(self._schemas.current).edits(self._topic, use, named)
         return self._edits[use]
 
-    def applied(self, uses: Iterable[SchemaUse]) -> AppliedEdits:
+    def applied(self, uses: Iterable[SchemaUse]) -> frozenset[Hashable]:
         """Return the edits for records with some schemas. Usually there are none."""
         return frozenset((use, *each) for use in uses for each in self.edits(use).items())
 
