@@ -41,7 +41,7 @@ export function SyntaxDialog({ onClose }: { onClose: () => void }) {
       </dl>
       <p className="muted">
         Fields come from JSON, name=value pairs and common formats, such as those of nginx and
-        syslog. Words and values ignore letter case. Write a nested field as{" "}
+        syslog. Letter case matters only in the values of events. Write a nested field as{" "}
         <code>http.method</code>, a header as <code>headers.NAME</code>, the key as <code>key</code>{" "}
         and the topic as <code>@topic</code>. In the first box, <code>@logs</code> selects all log
         topics.

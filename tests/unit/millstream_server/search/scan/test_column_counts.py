@@ -136,8 +136,11 @@ def test_summaries_answer_a_histogram_except_at_the_edge_of_its_time_range():
 
 def test_summaries_exclude_the_row_groups_that_lack_a_value():
     tables = [extract(SUMMARIZED, Records(values)) for values in (SHOP[:1], SHOP, SHOP[1:])]
-    verdict = parse_query("service=MAIL").decide(ValueSummaries([*map(summarize_values, tables)]))
-    assert np.array(verdict).tolist() == [[False, False, True], [False, True, True]]
+    summaries = ValueSummaries([*map(summarize_values, tables)])
+    # Summaries do not know their events, in which another letter case does not match.
+    for query, is_certain in ("service=mail", True), ("service=MAIL", False):
+        verdict = parse_query(query).decide(summaries)
+        assert np.array(verdict).tolist() == [[False, False, is_certain], [False, True, True]]
 
 
 def test_summaries_of_scattered_times_and_many_services_are_small_and_still_count_levels():
