@@ -11,6 +11,7 @@ from millstream.record import parse_header
 from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_metadata.clock.state import ClockState
 from millstream_metadata.image import TopicState
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_metadata.schemas import SchemaRegistry
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -91,6 +92,7 @@ class Log:
 class _Image:
     clock = ClockState()
     schemas = SchemaRegistry()
+    metadata_version = LATEST_VERSION
 
     def __init__(self, topics, nodes):
         self.catalog = catalog_with(NO_PARSERS)
