@@ -94,6 +94,7 @@ class World:
         self.parser_fields = set()
         self.unseen_fields = set()
         self.parsers_checksum = 0
+        self.suppliers_checksum = 0
         self.stored, self.sent, self.history = [], [], []
         self.ledger = AlertLedger(STEP_MS)
         #: Called before each step that has an effect. It may raise ``Crash``.
@@ -157,7 +158,12 @@ class World:
             machine.resume(self.now_ms, self.up_since_ms)
             machine.check_topics(self.readable, self.existing)
             machine.note_rejection(self.rejection, self.now_ms)
-            machine.check_fields(self.parser_fields, self.unseen_fields, self.parsers_checksum)
+            machine.check_fields(
+                self.parser_fields,
+                self.unseen_fields,
+                self.parsers_checksum,
+                self.suppliers_checksum,
+            )
             for _ in machine.advance(self, self.now_ms, machine.traces_query and self.traces):
                 if machine.events:
                     self._store()

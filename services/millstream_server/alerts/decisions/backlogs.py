@@ -10,6 +10,7 @@ one at a time, so that the work follows the lines and the memory stays bounded.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from copy import copy
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -58,8 +59,10 @@ def may_matter(backlog: ArrivalRange, live: RuleMachine) -> bool:
     """False if a backlog arrived before a rule began, or if the live windows have judged all of it,
     as they do after an outage of the cluster. Any line shows that its sender is not silent."""
     state = live.state
-    if state.rule.expects_lines:  # Further lines cannot fire such a rule.
-        return state.rule.kind == "silence"
+    if state.rule.kind == "silence":
+        return True
+    if state.rule.expects_lines and state.rule.only_grows:  # Further lines cannot fire it.
+        return False
     is_judged = backlog.times_ms.start >= max(live.oldest_end_ms, state.floor_ms)
     return backlog.last_arrival_ms >= state.floor_ms and not is_judged
 
@@ -94,9 +97,12 @@ class BacklogReplay:
         times_ms: range,
         interval_ms: int,
         undecided: Iterable[Key] = (),
+        expected: Mapping[Key, tuple[str, ...]] | None = None,
     ) -> None:
-        """``undecided`` has the recent patterns that the live rule has yet to fire."""
+        """``undecided`` has the recent patterns that the live rule has yet to fire. Both replays
+        take its ``expected`` groups, so that they find the same empty windows."""
         self._undecided = tuple(undecided)
+        self._expected = None if expected is None else dict(expected)
         self._backlog = backlog
         self._interval_ms = interval_ms
         self._keep_firing_ms = rule.keep_firing_ms
@@ -197,4 +203,5 @@ class BacklogReplay:
     def _machine(self) -> RuleMachine:
         state = initial_state(self._rule)
         state.undecided = dict.fromkeys(self._undecided)
+        state.expected = copy(self._expected)
         return RuleMachine(state, self._interval_ms, past_step_ms=self.step_ms)

@@ -31,9 +31,8 @@ class BelowCondition(ExpectingCondition):
         settled = values.window(self._settled_ms(end_ms))
         gaps = [*newest.gaps, *settled.gaps]
         is_low = map(self._state.rule.is_crossed_by, self._groups(settled).values())
-        if settled.has_unreadable and any(is_low):
-            message = "its value is low, but some records of the window cannot be decoded"
-            gaps.append(WindowGap("lost", message))
+        if settled.shortfall and any(is_low):
+            gaps.append(WindowGap("lost", f"its value is low, but {settled.shortfall}"))
         return replace(settled, end_ms=end_ms, gaps=tuple(gaps))
 
     def judge(
@@ -64,8 +63,9 @@ class BelowCondition(ExpectingCondition):
             update_value(rule, alert, window, key)
             verdict.confirmed_ms[key] = window.end_ms
         for key in sorted(active.keys() - low.keys()):
-            update_value(rule, active[key], window, key)
-            verdict.resolved[key] = window.end_ms
+            if window.end_ms > active[key].hold_ms:  # A backlog's alert waits for further lines.
+                update_value(rule, active[key], window, key)
+                verdict.resolved[key] = window.end_ms
         return verdict
 
     def _groups(self, window: QueryWindow) -> Mapping[Key, WindowGroup]:

@@ -25,6 +25,7 @@ from collections.abc import (
     Set,
 )
 from functools import cache, partial
+from operator import ne
 
 from msgspec.structs import replace
 
@@ -207,32 +208,33 @@ class RuleMachine:
         self.has_changed |= topics != self.state.topics
         self.state.topics = topics
 
-    def check_fields(self, supplied: Set[str], unseen: Set[str], parsers_checksum: int) -> None:
+    def check_fields(
+        self, supplied: Set[str], unseen: Set[str], parsers_checksum: int, suppliers_checksum: int
+    ) -> None:
         """Take note of the rule's fields that parsers supply, and of those that no line has. If a
         field has disappeared with its parser, the rule fails, and resolves no alert.
 
         A changed parser may also keep a field, but stop matching the lines. That shows only if a
         line has had the field before, because the lines of a quiet rule need not have it."""
         state = self.state
-        is_changed = parsers_checksum != state.parsers_checksum
+        checksums = parsers_checksum, suppliers_checksum
+        known = state.parsers_checksum, state.suppliers_checksum
+        is_changed = all(map(ne, checksums, known))
         had = state.parser_fields if state.alerts else state.seen_fields
         self.lost_fields = lost = [
             name
             for name in state.parser_fields
             if name in unseen and (name not in supplied or (is_changed and name in had))
         ]
-        before = state.parser_fields, state.seen_fields, state.parsers_checksum
+        before = state.parser_fields, state.seen_fields
         state.parser_fields = tuple(sorted({*supplied, *lost}))
         state.seen_fields = tuple(
             name for name in state.parser_fields if name in state.seen_fields or name not in unseen
         )
-        if not lost:
-            state.parsers_checksum = parsers_checksum
-        self.has_changed |= before != (
-            state.parser_fields,
-            state.seen_fields,
-            state.parsers_checksum,
-        )
+        self.has_changed |= before != (state.parser_fields, state.seen_fields)
+        if not lost and checksums != known:
+            state.parsers_checksum, state.suppliers_checksum = checksums
+            self.has_changed = True
         message = (
             f"no parser supplies {listed_as_code(lost)} any longer; restore the parser, or change "
             "the rule"

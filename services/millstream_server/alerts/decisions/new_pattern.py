@@ -1,9 +1,9 @@
 """Fires for a pattern that the baseline lacks, for as long as it keeps occurring.
 
 If ``timeout after <*> ms`` has not occurred in the last day, its first line fires an alert, which
-resolves after a window without such a line. Only a recent line makes a pattern new, so importing an
-old file fires nothing. The known patterns are not stored: each evaluator computes them from the
-lines of the baseline.
+resolves after a window without such a line. Only a recent line makes a pattern new here, and
+``backlogs`` replays the late ones. The known patterns are not stored: each evaluator computes them
+from the lines of the baseline.
 
 A new error with a trace ID first waits for the other errors of its request:
 
@@ -358,7 +358,7 @@ class NewPatternCondition(RuleCondition):
             self._marks.update(recognize(signature, self._marks).marks)
 
     def _late_ms(self) -> int:
-        """An earlier line has been decided already, or was imported."""
+        """An earlier line has been decided already, or belongs to a backlog."""
         return oldest_timely_ms(self._state) - self._step_ms
 
 

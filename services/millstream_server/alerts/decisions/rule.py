@@ -17,6 +17,7 @@ from millstream_server.search.standing.windows.model import StandingQuery
 _SHORT_STEP_MS = 1000
 # The count, and the statistics that are zero without lines.
 _TOTALS = ("", "sum", "distinct", "occurrences")
+_MONOTONIC = ("", "max", "distinct", "occurrences")
 
 
 class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -79,6 +80,11 @@ class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def function(self) -> str:
         """The function of the statistic, such as ``sum``. Empty for the count."""
         return self.statistic.partition("(")[0].strip().lower()
+
+    @property
+    def only_grows(self) -> bool:
+        """True if further lines cannot lower the value. They can lower a sum, as refunds do."""
+        return self.function in _MONOTONIC
 
     @property
     def empty_value(self) -> float | None:

@@ -139,8 +139,10 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     parser_fields: tuple[str, ...] = ()
     #: Those of them that a line has had.
     seen_fields: tuple[str, ...] = ()
-    #: Identifies the parsers that supplied those fields, while none was lost.
+    #: Identify the parsers with which none of those fields was lost: all of them, and the ones that
+    #: supply the fields. Version 0.7.0 stores and compares only the first number.
     parsers_checksum: int = 0
+    suppliers_checksum: int = 0
     #: The fields that the rule has warned about, and that no line has had since.
     missing_fields: tuple[str, ...] = ()
     #: None or negative while a group may have a key of version 0.5.0 or 0.6.0, which

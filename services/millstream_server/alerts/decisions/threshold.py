@@ -20,9 +20,6 @@ from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.numbers import highest
 from millstream_server.search.standing.windows.model import Key, QueryWindow
 
-# Missing lines cannot have raised the count or these statistics.
-_MONOTONIC = ("", "max", "distinct", "occurrences")
-
 
 class ThresholdCondition(RuleCondition):
     """Compares the value of each group with the rule's threshold."""
@@ -135,7 +132,7 @@ class ThresholdCondition(RuleCondition):
 
     def _exceeding(self, window: QueryWindow) -> Iterator[Key]:
         state = self._state
-        is_reliable = window.is_complete or state.rule.function in _MONOTONIC
+        is_reliable = window.is_complete or state.rule.only_grows
         if is_reliable and window.end_ms > state.floor_ms:
             yield from (key for key in window.groups if self._is_above(window, key))
 

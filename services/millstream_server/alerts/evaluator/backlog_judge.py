@@ -132,7 +132,9 @@ class BacklogJudge:
         alerts: dict[Key, Alert] = {}
         total = ReplayOutcome()
         for number, times_ms in enumerate(reversed(periods_to_replay(rule, buckets))):
-            replay = BacklogReplay(rule, backlog.lines, times_ms, interval_ms, live.undecided)
+            replay = BacklogReplay(
+                rule, backlog.lines, times_ms, interval_ms, live.undecided, live.expected
+            )
             async with self._reading:
                 outcome = await self._replay(replay, access, backlog, is_included=True)
                 missed = replay.missed(outcome, ReplayOutcome(), live)

@@ -103,7 +103,7 @@ async def likely_mistakes(
     series = await past_series(context, query, caller, end_ms, end_ms)
     if series.reader is not None:  # A live rule waits for more lines before it warns.
         series.reader.diagnosis.conclude(is_complete=False)
-    about_query = (text for text in series.warnings if text not in series.topic_warnings)
+    about_query = (text for text in series.warnings if text not in series.retention_warnings)
     return list(filter(series.shows_mistake, about_query))
 
 

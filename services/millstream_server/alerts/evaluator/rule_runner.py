@@ -129,9 +129,9 @@ class RuleRunner:
             self.readable = set()
             self.machine.skip(WindowGap("denied", error.message), now_ms)
             return
-        self._look_up_lost_fields(tasks, caller)
         if not is_held:
-            self._task = tasks.create_task(self._evaluate(self._series, now_ms), name="alert-rule")
+            evaluation = self._evaluate(tasks, self._series, caller, now_ms)
+            self._task = tasks.create_task(evaluation, name="alert-rule")
 
     def abandon(self) -> None:
         """Stop the current tick, because the rule was changed or deleted."""
@@ -142,13 +142,16 @@ class RuleRunner:
         now_ms = self._context.clock.wall_ms()
         return self.arrival_warnings.current(self.machine.state.rule, self.readable, now_ms)
 
-    def _look_up_lost_fields(self, tasks: asyncio.TaskGroup, caller: Caller) -> None:
+    def _look_up_lost_fields(
+        self, tasks: asyncio.TaskGroup, reader: QueryReader, caller: Caller
+    ) -> None:
+        """The search cannot wait for the next tick, at which the rule may already fail."""
         names = set(self.machine.lost_fields) - self._lookup.asked
-        if not names or self._reader is None:
+        if not names:
             return
         self._lookup.asked |= names
         state = self.machine.state
-        probes = {name: self._reader.diagnosis.probe_for(name) for name in names}
+        probes = {name: reader.diagnosis.probe_for(name) for name in names}
         is_unused = not state.has_matched and names.isdisjoint(state.seen_fields)
         lookup = self._lookup.run(state.rule.topics, probes, caller, is_unused=is_unused)
         tasks.create_task(lookup, name="alert-rule-fields")
@@ -175,14 +178,16 @@ class RuleRunner:
             self._queries.remove(rule.rule_id + _TRACES)
         return self._queries.put(rule.rule_id, query, caller)
 
-    async def _evaluate(self, series: StandingSeries, now_ms: int) -> None:
+    async def _evaluate(
+        self, tasks: asyncio.TaskGroup, series: StandingSeries, caller: Caller, now_ms: int
+    ) -> None:
         # Preferring a rule splits the shared scans, which pays only if they take long.
         rule_id = self.machine.state.rule.rule_id
         if not await self._queries.settled(rule_id, _READ_S):
             self._prefer_if_due(series, now_ms)
         elif self._traces is not None:
             await self._queries.settled(rule_id + _TRACES, _READ_TRACES_S)
-        await self._decide(series, now_ms)
+        await self._decide(tasks, series, caller, now_ms)
         # Older windows and baselines load last, and need not wait for the next tick. The rule has
         # missed the ticks that came while it was waiting above.
         interval_ms = self._context.config.interval_ms
@@ -193,7 +198,7 @@ class RuleRunner:
             await asyncio.sleep(_RELOOK_MS / 1000)
             step_ms = self.machine.step_ms
             if not series.is_loading((self.machine.state.evaluated_ms // step_ms + 1) * step_ms):
-                await self._decide(series, now_ms)
+                await self._decide(tasks, series, caller, now_ms)
 
     def _prefer_if_due(self, series: StandingSeries, now_ms: int) -> None:
         """Let the rule load before the others, unless it is a threshold that seems to stay OK."""
@@ -212,7 +217,9 @@ class RuleRunner:
     def _is_loading(self) -> bool:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"
 
-    async def _decide(self, series: StandingSeries, now_ms: int) -> None:
+    async def _decide(
+        self, tasks: asyncio.TaskGroup, series: StandingSeries, caller: Caller, now_ms: int
+    ) -> None:
         machine = self.machine
         rule = self.machine.state.rule
         machine.note_rejection(series.rejection, now_ms)
@@ -224,8 +231,12 @@ class RuleRunner:
         if reader is not None:
             unseen = reader.diagnosis.unseen_fields
             machine.check_fields(
-                reader.parser_fields(), unseen - self._lookup.kept, reader.parsers_checksum()
+                reader.parser_fields(),
+                unseen - self._lookup.kept,
+                reader.parsers_checksum(),
+                reader.suppliers_checksum(),
             )
+            self._look_up_lost_fields(tasks, reader, caller)
             reported = reader.diagnosis.explained_fields
             machine.has_changed |= machine.state.note_missing_fields(reported, unseen)
         try:

@@ -65,10 +65,8 @@ def details(notification: Notification, length_max: int = _LENGTH_MAX) -> list[s
     lines += (shortened(f"Pattern: {text}", length_max // 2) for text in notification.patterns)
     lines += (_sample_text(sample, length_max) for sample in notification.samples[:SAMPLES_MAX])
     lines += (_consequence_text(line, length_max) for line in notification.consequences)
-    is_silent = notification.kind == "silence" or (notification.kind, notification.value) == (
-        "below",
-        0,
-    )
+    kind = notification.kind
+    is_silent = kind == "silence" or (kind == "below" and not notification.count)
     if is_silent and notification.status == "firing" and notification.group:
         lines.append(forget_hint(notification.rule, notification.group))
     return [excerpt(line, length_max) for line in lines]

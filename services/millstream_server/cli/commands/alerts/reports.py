@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from millstream.shared.units.formats import format_duration
 from millstream.shared.wording import counted
 from millstream_server.alerts.delivery.payloads.text import forget_hint
-from millstream_server.alerts.kinds import LINE_KINDS
+from millstream_server.alerts.kinds import ABSENCE_KINDS, LINE_KINDS
 from millstream_server.alerts.pattern_ids import unnamed_pattern
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.commands.alerts.options import exact_duration
@@ -107,7 +107,7 @@ def show_alert(output: Output, alert: "AlertInfo") -> None:
         output.show(
             None, _firings(alert.pending, alert.pending_total, [_VALUE], kind, "pending since")
         )
-    if kind == "silence" and alert.rule.group_by and (alert.firing or alert.pending):
+    if kind in ABSENCE_KINDS and alert.rule.group_by and (alert.firing or alert.pending):
         output.note(visible(forget_hint(alert.name, alert.rule.group_by)))
 
 

@@ -241,7 +241,7 @@ class StandingProgress:
         series.permission_warnings = selection.permission_warnings(
             series.query.topics, series.access
         )
-        series.topic_warnings = retention_warnings(topics, series.query.window_ms)
+        series.retention_warnings = retention_warnings(topics, series.query.window_ms)
         for partition in partitions:
             series.reader.coverage.include(partition)
 

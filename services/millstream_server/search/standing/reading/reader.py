@@ -140,6 +140,11 @@ class QueryReader:
         return self.diagnosis.supplied_fields(names) if names else set()
 
     def parsers_checksum(self) -> int:
+        """Return a number that changes with the parsers of the query's partitions."""
+        encoded = {partition.parsers.encoded for partition in self.coverage.partitions}
+        return crc32(b"".join(sorted(encoded)))
+
+    def suppliers_checksum(self) -> int:
         """Return a number that changes with the parsers that supply the query's fields."""
         encoded = set()
         for parsers in {partition.parsers for partition in self.coverage.partitions}:

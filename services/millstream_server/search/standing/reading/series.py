@@ -34,7 +34,7 @@ class StandingSeries:
         self.reader: QueryReader | None = None
         #: The gaps of every window, such as a missing topic.
         self.problems: Sequence[WindowGap] = (_NOT_STARTED,)
-        self.topic_warnings: list[str] = []
+        self.retention_warnings: list[str] = []
         self.permission_warnings: list[str] = []
 
     @property
@@ -49,7 +49,7 @@ class StandingSeries:
     def _warnings_since(self, start_ms: int) -> list[str]:
         if self.reader is None:
             return []
-        return self.reader.warnings(start_ms) + self.topic_warnings + self.permission_warnings
+        return self.reader.warnings(start_ms) + self.retention_warnings + self.permission_warnings
 
     @property
     def topics(self) -> set[str]:
@@ -125,7 +125,11 @@ class StandingSeries:
         gaps: dict[str, WindowGap] = {}
         for gap in chain(self.problems, reader.coverage.gaps(start_ms, end_ms), [_CUT] * is_cut):
             gaps.setdefault(gap.kind, gap)
-        has_unreadable = reader.unreadable.has_any(start_ms, end_ms)
+        shortfall = ""
+        if self.retention_warnings:
+            shortfall = "the window is longer than the `retention.ms` of one of its topics"
+        elif reader.unreadable.has_any(start_ms, end_ms):
+            shortfall = "some records of the window cannot be decoded"
         return QueryWindow(
-            start_ms, end_ms, groups, tuple(gaps.values()), reader.has_overlaps, has_unreadable
+            start_ms, end_ms, groups, tuple(gaps.values()), reader.has_overlaps, shortfall
         )

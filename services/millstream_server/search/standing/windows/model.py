@@ -106,8 +106,8 @@ class QueryWindow(Struct, frozen=True):
     gaps: tuple[WindowGap, ...] = ()
     #: True if an array has put some line of this or another window into several groups.
     has_overlaps: bool = False
-    #: True if some records of the window cannot be decoded, and were read as bytes.
-    has_unreadable: bool = False
+    #: Why the values may be too low although there is no gap. Empty if there is no such reason.
+    shortfall: str = ""
 
     @property
     def is_complete(self) -> bool:

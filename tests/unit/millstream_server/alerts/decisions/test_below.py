@@ -5,6 +5,7 @@ from decimal import Decimal
 import pytest
 from msgspec.structs import replace
 
+from millstream_server.alerts.decisions.state import Alert
 from millstream_server.search.standing.windows.model import WindowGap, WindowGroup
 from tests.fakes.alert_world import START_MS, World
 
@@ -67,10 +68,10 @@ def test_a_window_that_cannot_be_read_resolves_nothing():
 
 
 @pytest.mark.parametrize(("below", "expected"), [(6, []), (7, [("firing", "failure", 65)])])
-def test_undecodable_records_fail_the_rule_only_if_they_could_explain_a_fall(below, expected):
+def test_uncounted_records_fail_the_rule_only_if_they_could_explain_a_fall(below, expected):
     class Undecodable(World):
         def window(self, end_ms, baseline_ms=0):
-            return replace(super().window(end_ms, baseline_ms), has_unreadable=True)
+            return replace(super().window(end_ms, baseline_ms), shortfall="some records are bad")
 
     world = Undecodable("below", below=below)
     steady(world, range(-60, 200))
@@ -104,6 +105,15 @@ def test_the_lowest_group_is_the_worst():
         steady(world, range(-60, 200), region, count=count)
     assert [sent[1] for sent in world.run(100)] == ["small", "medium", "large"]
     assert (world.status().value, world.status().firing[0].value) == (6, 6)
+
+
+def test_the_alert_of_a_backlog_stays_open_for_a_window():
+    world = World("below", statistic="sum(total)", below=3)
+    steady(world, range(-60, 300))
+    world.run(100)
+    late = Alert(since_ms=0, value=-5, past_ms=START_MS, delay_ms=100_000)
+    world.machine.fire_late({(): late}, {}, world.now_ms)
+    assert world.run(300) == [("firing", "group", 100), ("resolved", "group", 135)]
 
 
 def test_delays_apply_to_a_fall():

@@ -392,6 +392,24 @@ def test_a_rule_fires_below_a_sum_and_resolves_with_new_orders(site, monkeypatch
     assert site.admin.describe_alert("low").rule.below == 1000
 
 
+def test_a_late_refund_fires_a_rule_below_a_sum_and_a_late_sale_does_not(site, monkeypatch):
+    monkeypatch.setattr(arrivals, "_QUIET_MS", 500)
+    start_ms = now_ms() - 2 * HOUR_MS
+    for minute in range(0, 120, 5):
+        for region in ("refunds", "sales"):
+            line = json.dumps({"total": 10, "region": region}).encode()
+            site.producer.send(site.topic, line, timestamp_ms=start_ms + minute * 60_000)
+    site.producer.flush()
+    site.create("low", statistic="sum(total)", below=5, group_by=["region"], window_ms=900_000)
+    site.log(start_ms - HOUR_MS, total=3, region="sales")
+    site.log(start_ms + HOUR_MS, total=-1000, region="refunds")
+    site.log(0, total=10, region="sales")  # A sender has left the time unset.
+    firing = site.received(rule="low", status="firing")
+    assert (firing["group"], firing["value"] < 0) == ({"region": "refunds"}, True)
+    assert "the lines arrived" in firing["summary"]
+    assert site.evaluated("low", 1000).firing_total == 1
+
+
 def test_a_backtest_finds_a_fall_but_not_the_time_before_the_first_line(site):
     start_ms = now_ms() // 60_000 * 60_000 - 2 * HOUR_MS
     for minute in range(125):

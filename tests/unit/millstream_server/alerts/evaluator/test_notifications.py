@@ -110,6 +110,12 @@ def test_a_silent_group_comes_with_the_command_that_forgets_it():
     assert details(sent)[-1].endswith(": millstream alert forget quiet service=VALUE")
 
 
+@pytest.mark.parametrize("count", [0, 2])
+def test_a_group_with_a_sum_of_zero_comes_with_that_command_only_without_lines(count):
+    sent = notification("low", kind="below", group={"shop": "a"}, count=count, value=0)
+    assert ("alert forget low shop=VALUE" in details(sent)[-1]) == (count == 0)
+
+
 @pytest.mark.parametrize(
     ("kind", "trace_ids", "offsets"),
     [

@@ -198,6 +198,7 @@ def test_a_stored_state_shows_whether_the_parsers_have_changed(checksum, state):
     world.parser_fields = {"ms"}
     world.unseen_fields = {"ms"}
     world.parsers_checksum = checksum
+    world.suppliers_checksum = 3  # The stored state precedes this number.
     world.fail_over()
     assert ("resolved" in [sent[0] for sent in world.run(600)]) == (state == "OK")
     assert world.state() == state
@@ -219,8 +220,9 @@ def test_a_quiet_rule_fails_while_a_changed_parser_lacks_a_field_that_lines_had(
     world.run(10)
     world.fail_over()
     world.unseen_fields = {"ms"}
+    world.parsers_checksum = 7  # An unrelated parser has changed.
     assert world.run(100) == []
-    world.parsers_checksum = 8
+    world.parsers_checksum = world.suppliers_checksum = 8
     assert world.run(600) == [("firing", "failure", 135)]
     world.unseen_fields = set()
     assert world.run(700) == [("resolved", "failure", 605)]
@@ -231,7 +233,7 @@ def test_a_change_of_the_parsers_does_not_affect_a_field_that_no_line_has_had():
     world.parser_fields = {"ms"}
     world.unseen_fields = {"ms"}
     world.run(10)
-    world.parsers_checksum = 8
+    world.parsers_checksum = world.suppliers_checksum = 8
     assert world.run(600) == []
     assert world.state() == "OK"
 

@@ -79,9 +79,10 @@ async def test_a_window_that_outlasts_the_retention_has_a_warning(leaders):
     leaders.topics["logs"] = replace(leaders.topics["logs"], configs={"retention.ms": "60000"})
     leaders.publish_metadata()
     short, long = leaders.put(), leaders.put("long", window_ms=120_000)
-    await leaders.tick()
-    assert short.warnings == []
+    end_ms = await leaders.tick()
+    assert (short.warnings, short.window(end_ms).shortfall) == ([], "")
     assert "`retention.ms` of `logs`" in long.warnings[0]
+    assert "`retention.ms`" in long.window(end_ms).shortfall
 
 
 async def test_only_a_transaction_that_stays_open_is_a_gap(leaders):
