@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import astuple, replace
 
+from millstream.shared.search.extractions import extracting_query
 from millstream.v1.erasure_service_pb2 import PlanErasureRequest
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream_metadata.exact_case import in_any_case
@@ -132,6 +133,12 @@ def test_the_prefix_ends_with_its_parentheses_and_does_not_reach_an_added_condit
     assert parse_query(split_positions("case=<any> @offset=1 a=x").rest).matches(line)
     with pytest.raises(QueryError, match="at the start of the query, or after an opening"):
         parse_query("a=x case=<any> b=y")
+
+
+@pytest.mark.parametrize("prefix", ["case=<any>", "mentions=<both> case=<any>"])
+def test_an_extraction_can_be_added_to_a_query_with_a_prefix(prefix):
+    query = extracting_query(f"{prefix} b=x", "id <b> end", ())
+    assert parse_query(query).matches(event(message="id X end"))
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,15 @@
 """Writes extractions as terms of a query."""
 
+import re
 from collections.abc import Iterable
 
 from millstream._errors import InvalidRequestError
 
 #: One pattern or regular expression, or several.
 Extractions = str | Iterable[str]
+
+# These terms are valid only at the start of a query.
+_PREFIXES = re.compile(r"(?:\s*+(?:mentions=<\w++>|case=<any>)(?!\S))*+")
 
 
 def extraction_term(keyword: str, text: str) -> str:
@@ -15,11 +19,14 @@ def extraction_term(keyword: str, text: str) -> str:
 
 
 def extracting_query(query: str, extract: Extractions, extract_regex: Extractions) -> str:
-    """Return a query that begins with these extractions. Raises InvalidRequestError."""
+    """Return a query in which these extractions apply. Raises InvalidRequestError."""
     terms = [*_terms("extract", extract), *_terms("extract_regex", extract_regex)]
     if not isinstance(query, str):
         raise InvalidRequestError(f"query must be text, not {query!r}")
-    return " ".join(filter(None, [*terms, query]))
+    if not terms:
+        return query
+    start = found.end() if (found := _PREFIXES.match(query)) else 0
+    return " ".join(filter(None, [query[:start], *terms, query[start:]]))
 
 
 def _terms(keyword: str, given: Extractions) -> list[str]:
