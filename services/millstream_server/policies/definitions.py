@@ -156,15 +156,18 @@ def topic_rules(
     )
 
 
+def as_applied(record: PolicyRecord, image: Image) -> PolicyRecord:
+    """Return a policy with the meaning that it has at the cluster's metadata version."""
+    return policy_in_any_case(record) if image.metadata_version < EXACT_CASE_VERSION else record
+
+
 def current_rules(image: Image, topic: TopicState, log_topics: LogTopics) -> TopicRules:
     """Return the rules that the leaders of a topic apply."""
     parsers = rules_for(image, topic.name, log_topics)
     records = [each for each in policies_of(image, topic, log_topics) if not is_paused(each, image)]
-    if image.metadata_version < EXACT_CASE_VERSION:
-        records = list(map(policy_in_any_case, records))
     return topic_rules(
         topic.name,
-        records,
+        (as_applied(record, image) for record in records),
         parsers,
         log_topics,
         reads_events=search_mode.reads_events(topic.configs),

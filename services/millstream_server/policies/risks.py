@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from millstream.shared.query_quotes import query_hint
 from millstream.shared.wording import counted
 from millstream.v1 import policy_service_pb2 as pb
+from millstream_metadata.exact_case import ANY_CASE, in_any_case
 from millstream_server.logs.derived_fields.fields import KEY_PREFIX, WRITTEN_PREFIX
 from millstream_server.policies.definitions import condition_of, normalized_regex
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY
@@ -17,7 +18,9 @@ from millstream_server.policies.selected_levels import selected_error_levels
 from millstream_server.policies.topics import removes_lines
 from millstream_server.runtime.text.code_spans import as_code, listed_as_code
 from millstream_server.runtime.text.masked_values import masked_values
-from millstream_server.search.language.parser import has_trace_id_terms
+from millstream_server.search.language.parser import has_trace_id_terms, parse_query, respects_case
+from millstream_server.search.terms.operators import AllOf, AnyOf, Not
+from millstream_server.search.terms.term import Term
 from millstream_server.search.terms.trace_ids import LITERAL_ID_WARNING
 
 #: A policy counts as dropping errors for this long after it has removed one.
@@ -118,6 +121,28 @@ def unmasking_risks(
         yield f"will mask only the lines that match {as_code(where)}"
     if policy.mask.pass_binary and not replaced.mask.pass_binary:
         yield "will store binary records unmasked instead of rejecting them"
+
+
+def letter_case_risks(policy: pb.Policy, replaced: pb.Policy) -> Iterator[str]:
+    """Yield the phrase for an edit that removes more because it omits ``case=<any>``, as a file
+    from before metadata version 18 does."""
+    if (
+        removes_lines(policy)
+        and policy.where != replaced.where == in_any_case(policy.where)
+        and _negates_exact_value(parse_query(policy.where))
+    ):
+        yield (
+            "will also drop the events that have a negated value in another letter case. To keep "
+            f"them, begin its condition with `{ANY_CASE}`"
+        )
+
+
+def _negates_exact_value(term: Term | None, *, is_negated: bool = False) -> bool:
+    if isinstance(term, Not):
+        return _negates_exact_value(term.term, is_negated=not is_negated)
+    if isinstance(term, AllOf | AnyOf):
+        return any(_negates_exact_value(part, is_negated=is_negated) for part in term.terms)
+    return is_negated and respects_case(term)
 
 
 def definition_warnings(policy: pb.Policy) -> Iterator[str]:

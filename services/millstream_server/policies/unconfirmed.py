@@ -14,6 +14,7 @@ from collections.abc import Iterator
 
 from millstream.shared.wording import counted
 from millstream.v1.policy_service_pb2 import Policy
+from millstream_metadata.exact_case import in_any_case
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import RENAMED_FIELDS_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
@@ -63,7 +64,9 @@ def follows_renames(policy: Policy, replaced: PolicyRecord | None, image: Image)
 
 
 def _keeps_condition(old: Policy, new: Policy) -> bool:
-    return old.where == new.where and removes_lines(old) == removes_lines(new)
+    """A file from before an upgrade lacks the prefix that the upgrade has added."""
+    is_same = in_any_case(old.where) == in_any_case(new.where)
+    return is_same and removes_lines(old) == removes_lines(new)
 
 
 def unconfirmed_risks(record: PolicyRecord, image: Image) -> Iterator[str]:

@@ -27,13 +27,20 @@ from millstream_server.cluster.topic_scope import ENTRIES_MAX, Scope, names_topi
 from millstream_server.logs.parsers.topic_parsers import rules_for
 from millstream_server.policies.binary_records import compacted_warning, preview_warning
 from millstream_server.policies.compacted_topics import preview_warnings
-from millstream_server.policies.definitions import condition_of, mentions_for, query_of, topic_rules
+from millstream_server.policies.definitions import (
+    as_applied,
+    condition_of,
+    mentions_for,
+    query_of,
+    topic_rules,
+)
 from millstream_server.policies.mask_checks.preview_lines import PreviewLines
 from millstream_server.policies.records import PlainRecord
 from millstream_server.policies.rewriting.messages import ERRORS_QUERY, TopicRules
 from millstream_server.policies.risks import (
     definition_warnings,
     error_risk,
+    letter_case_risks,
     risks_of,
     unmasking_risks,
 )
@@ -158,7 +165,10 @@ class PolicyPreviews:
             and not names_topic_of(policy, topic, self._log_topics)
             and caller.access.permits(TOPIC, topic.name, Operation.DESCRIBE)
         )
-        return list(unmasking_risks(policy, old.policy, left_topics))
+        risks = list(unmasking_risks(policy, old.policy, left_topics))
+        if image.schemas.schemas:  # A drop also reads any other event as a log line.
+            risks += letter_case_risks(policy, old.policy)
+        return risks
 
     def _definition_warnings(self, policy: pb.Policy, caller: Caller) -> list[str]:
         image = self._plane.image
@@ -227,7 +237,7 @@ class PolicyPreviews:
         parsers = rules_for(self._plane.image, topic_name, self._log_topics) if topic_name else ()
         return topic_rules(
             topic_name,
-            [record],
+            [as_applied(record, self._plane.image)],
             parsers,
             self._log_topics,
             reads_events=self._reads_events(topic_name),

@@ -5,7 +5,12 @@ import pytest
 from millstream.v1 import policy_service_pb2 as pb
 from millstream_protocol.v1.metadata_command_pb2 import PolicyRecord
 from millstream_server.policies.definitions import normalized_regex, rule_of
-from millstream_server.policies.risks import definition_warnings, risks_of, unmasking_risks
+from millstream_server.policies.risks import (
+    definition_warnings,
+    letter_case_risks,
+    risks_of,
+    unmasking_risks,
+)
 
 DROP = pb.Policy(where="noise", drop={})
 
@@ -124,3 +129,20 @@ def test_a_masked_field_with_the_prefix_of_a_query_gets_a_warning(prefix):
 def test_an_edit_that_masks_fewer_records_is_a_risk(old, new, risk):
     replaced, policy = (pb.Policy(**{"mask": {}} | each) for each in (old, new))
     assert [risk in each for each in unmasking_risks(policy, replaced, [])] == [True] * bool(risk)
+
+
+@pytest.mark.parametrize(
+    ("where", "is_risky"),
+    [
+        ("code!=ab", True),
+        ("noise NOT (code=ab OR n=1)", True),
+        ("code=ab NOT level>=error", False),
+        ("code=ab n!=1", False),
+        ("NOT code!=ab", False),
+    ],
+)
+def test_omitting_the_prefix_of_a_migrated_drop_is_a_risk_under_a_negation(where, is_risky):
+    migrated, in_file = (pb.Policy(where=each, drop={}) for each in (f"case=<any> {where}", where))
+    assert len(list(letter_case_risks(in_file, migrated))) == is_risky
+    assert not list(letter_case_risks(migrated, migrated))
+    assert not list(letter_case_risks(in_file, in_file))

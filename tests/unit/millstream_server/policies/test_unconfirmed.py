@@ -8,12 +8,14 @@ import pytest
 
 from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, PolicyRecord
 from millstream_server.cluster.health_rules import Severity
 from millstream_server.policies.definitions import rule_of
 from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.policies.unconfirmed import (
     edited_record,
+    follows_renames,
     is_paused,
     is_unconfirmed,
     new_record,
@@ -119,6 +121,13 @@ def test_only_another_condition_or_kind_of_action_confirms_an_edited_policy(wher
     old.hash_key = b"key"
     edited = edited_record(old, Policy(name="p", topics=["other"], where=where, **action))
     assert (is_unconfirmed(edited, image_with(old)), edited.hash_key) == (stays, b"key")
+
+
+def test_the_file_of_a_migrated_drop_neither_confirms_it_nor_lets_it_follow_renames():
+    old = stored_by("0.5", "case=<any> code=ab", DROP)
+    in_file = Policy(name="p", where="code=ab", **DROP)
+    assert is_paused(edited_record(old, in_file), image_with(old))
+    assert not follows_renames(in_file, old, Image(metadata_version=LATEST_VERSION))
 
 
 @pytest.mark.parametrize("changed", CHANGED_TERMS)
