@@ -78,7 +78,9 @@ export function requiredTerms(query: string): string[] {
  * fields for the whole query, even within parentheses. */
 export function narrowed(...queries: string[]): string {
   const parts = [...new Set(queries.map((query) => query.trim()).filter(Boolean))];
-  return parts.map((part) => (parts.length > 1 && needsParentheses(part) ? `(${part})` : part)).join(" ");
+  return parts
+    .map((part) => (parts.length > 1 && needsParentheses(part) ? `(${part})` : part))
+    .join(" ");
 }
 
 export function topicList(text: string): string[] {
