@@ -8,6 +8,7 @@ from millstream_raft.consensus import NotProposed
 from millstream_raft.joining.disk_recovery import RecoveryPoint, VoterReport
 from millstream_raft.membership import changes
 from millstream_raft.membership.members import Membership
+from millstream_raft.membership.superseded import with_minimum_index
 from millstream_raft.storage.directory import format_node, format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode, establish
@@ -57,7 +58,7 @@ def add(leader: LayeredNode, node: int) -> bool:
 
 def promote(leader: LayeredNode, node: int) -> bool:
     """Make a learner a voter, without the controller's check that the voters respond."""
-    return _change(leader, changes.with_promotion(leader.core.membership, node, _all(leader)))
+    return _change(leader, changes.with_promotion(_superseding(leader, node), node, _all(leader)))
 
 
 def remove(leader: LayeredNode, node: int) -> bool:
@@ -67,8 +68,18 @@ def remove(leader: LayeredNode, node: int) -> bool:
 
 def move(leader: LayeredNode, node: int) -> bool:
     """Give a member another address."""
-    membership = leader.core.membership
+    membership = _superseding(leader, node)
     return _change(leader, changes.with_address(membership, node, _free_address(membership)))
+
+
+def _superseding(leader: LayeredNode, node: int) -> Membership:
+    """Return the leader's membership. Like the controller, supersede the node's former folders if
+    the node has acknowledged that membership."""
+    membership = leader.core.membership
+    _, match_index = leader.core.peer(node)
+    if node != leader.node_id and match_index < membership.index:
+        return membership
+    return with_minimum_index(membership, node, membership.index)
 
 
 def _change(leader: LayeredNode, wanted: Membership) -> bool:
