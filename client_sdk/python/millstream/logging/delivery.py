@@ -221,21 +221,27 @@ class Delivery:
         if self._rejected_bytes:
             half = min(self._piece_bytes_max, self._rejected_bytes) // 2
             self._piece_bytes_max = max(_SHORTENED_BYTES_MIN, half)
-        pieces: dict[int, list[Line]] = {}
-        for run in self._unsent:
-            records = split(run.lines, producer, self._piece_bytes_max)
-            pieces.update(enumerate(records or (), run.start))
+        # One call for all runs, because it waits for the producer's thread.
+        unsent = list(chain.from_iterable(run.lines for run in self._unsent))
+        records = split(unsent, producer, self._piece_bytes_max) if unsent else None
         self._is_split = True
         self._rejected_bytes = 0
-        if not pieces:
+        if records is None:
             return
+        indexes = (run.start + number for run in self._unsent for number in range(len(run.lines)))
+        pieces = dict(zip(indexes, records, strict=True))
         counts = (len(pieces[index]) if index in pieces else 1 for index in range(self._count))
         new_indexes = list(accumulate(counts, initial=0))
         for _ in range(len(self._unsent)):
             run = self._unsent.popleft()
-            lines = (pieces.get(index, [line]) for index, line in enumerate(run.lines, run.start))
+            lines = (pieces[run.start + number] for number in range(len(run.lines)))
             self._unsent.append(_Run(new_indexes[run.start], list(chain.from_iterable(lines))))
         self._line_ends = [new_indexes[end] for end in self._line_ends] or new_indexes[1:]
+        self._whole_values = {
+            new_indexes[index]: whole
+            for index, whole in self._whole_values.items()
+            if len(pieces.get(index, ())) == 1
+        }
         self._settled = new_indexes[self._settled]
         self._count = new_indexes[-1]
 

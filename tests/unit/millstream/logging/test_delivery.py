@@ -54,3 +54,25 @@ def test_lines_are_split_again_if_the_limit_is_lower_than_the_producer_knew(monk
             lines[dict(hit.headers).get("split_line", hit.offset)] += hit.value
     assert sorted(lines.values()) == sorted(values)
     assert (sum(settled), delivery.rejected) == (5, 0)
+
+
+def test_a_list_with_many_keys_is_split_in_one_call():
+    calls = []
+
+    def halves(lines, producer, bytes_max):
+        calls.append(lines)
+        return [[line._replace(value=half) for half in line.value.split()] for line in lines]
+
+    with FakeCluster() as cluster:
+        cluster.create_topic("logs")
+        options = {"bootstrap_servers": cluster.bootstrap}
+        delivery = Delivery("logs", options, ProblemReporter(lambda text: None), halves)
+        delivery.start()
+        delivery.begin([Line(b"a b", b"web", 1), Line(b"c", b"db", 1), Line(b"d e", b"web", 1)])
+        settled = []
+        try:
+            wait_until(lambda: settled.append(delivery.advance()) or not delivery.is_busy, "all")
+        finally:
+            delivery.close()
+        assert cluster.values("logs") == [b"a", b"b", b"c", b"d", b"e"]
+    assert (len(calls), sum(settled)) == (1, 3)
