@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.default_retention import LOG_RETENTION_MS, highest
 from millstream_metadata.image import Image, TopicState
@@ -53,7 +54,7 @@ def _has_generated_retention(
     default_ms = image.retention.applied().get(LOG_RETENTION_MS, DEFAULT_RETENTION_MS)
     if not sizes or highest((default_ms, DEFAULT_RETENTION_MS)) != default_ms:
         return False
-    size = min(max(sizes) + _GENERATED_HEADROOM_BYTES, topic_config.RECORD_BYTES_MAX)
+    size = min(max(sizes) + _GENERATED_HEADROOM_BYTES, RECORD_BYTES_MAX)
     stored = {name: value for name, value in topic.configs.items() if name not in _IGNORED}
     return stored == {**_GENERATED, "max.message.bytes": str(size)}
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from millstream.shared.limits import RECORD_BYTES_DEFAULT, RECORD_BYTES_MAX
 from millstream.shared.units import without_unit
 from millstream.shared.wording import did_you_mean, shortened
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
@@ -39,8 +40,6 @@ VALUE_CHARACTERS_MAX = 1024
 # Kafka's tools list every throttled replica of a topic in one value.
 _LIST_CHARACTERS_MAX = 32_767
 _TIMESTAMP_TYPE = "message.timestamp.type"
-# A record must fit into one gRPC message of 16 MiB, also in a batch that compaction has joined.
-RECORD_BYTES_MAX = 15 * 1024 * 1024
 # Brokers check once a second which logs are due for a background sync.
 _BACKGROUND_FLUSH_MS_MIN = 1000
 MIN_INSYNC_REPLICAS = "min.insync.replicas"
@@ -113,7 +112,7 @@ _KEYS = (
     ),
     _number(
         "max.message.bytes",
-        1024 * 1024,
+        RECORD_BYTES_DEFAULT,
         0,
         INT32_MAX,
         "Maximum size of a record with its key and headers, before compression. Records above 15 "

@@ -8,6 +8,7 @@ from millstream.record.dead_letters import (
     declared_sources,
     default_dead_letter_topic,
 )
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream_metadata.default_retention import NO_LIMIT, highest
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
@@ -87,7 +88,7 @@ def creation_of(
         replication_factor=max(len(source.partitions[0].target) for source in sources),
         configs={
             "cleanup.policy": "delete",
-            "max.message.bytes": str(min(record_bytes, topic_config.RECORD_BYTES_MAX)),
+            "max.message.bytes": str(min(record_bytes, RECORD_BYTES_MAX)),
             "retention.bytes": str(NO_LIMIT),
         },
     )

@@ -3,13 +3,14 @@
 from datetime import UTC, datetime
 
 from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream.shared.secrets import TOKEN_BYTES_MAX
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
 from millstream_metadata import security_records as records
 from millstream_metadata.commands.nodes import NODES_MAX
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.security import principals
-from millstream_metadata.topics import topic_config, topic_name
+from millstream_metadata.topics import topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
 from millstream_server.alerts.delivery.payloads import mail, template
@@ -116,7 +117,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 ## Records and requests
 
 {head}
-| A record with its key and headers, uncompressed | {_size(node.message_max_bytes)} (`max.message.bytes`), and at most {_size(topic_config.RECORD_BYTES_MAX)} |
+| A record with its key and headers, uncompressed | {_size(node.message_max_bytes)} (`max.message.bytes`), and at most {_size(RECORD_BYTES_MAX)} |
 | A `Produce` or `Publish` request | {_size(node.request_max_bytes)} (`request.max.bytes`) |
 | Records in a `Publish` request | {BrokerConfig().publish_records_max:,} |
 | An OTLP export | {_size(EXPORT_BYTES_MAX)} and {EXPORT_RECORDS_MAX:,} records |

@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
+from millstream.shared.limits import RECORD_BYTES_DEFAULT, RECORD_BYTES_MAX
 from millstream.shared.units import is_number, unit_of
 from millstream_metadata.metadata_version import OLDEST_VERSION
 from millstream_metadata.security.log_topics import DEFAULT_TRACE_TOPIC
-from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX
 from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.logs.formats.time_zones import zone_named
@@ -643,7 +643,7 @@ class NodeConfig(BaseModel):
     )
     message_max_bytes: int = _key(
         "message.max.bytes",
-        1024 * 1024,
+        RECORD_BYTES_DEFAULT,
         "Default max.message.bytes of topics: the maximum size of a record.",
         ge=1024,
         le=RECORD_BYTES_MAX,

@@ -14,9 +14,10 @@ import structlog
 
 from millstream.record import queue_headers
 from millstream.record.dead_letters import FailedRecord
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_metadata.image import TopicState
-from millstream_metadata.topics.topic_config import RECORD_BYTES_MAX, settings
+from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.rejected_records import rejected_indexes
 from millstream_protocol.v1 import queue_log_service_pb2 as pb
