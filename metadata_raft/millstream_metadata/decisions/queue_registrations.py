@@ -9,6 +9,7 @@ from millstream_metadata.default_retention import LOG_RETENTION_MS, highest
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.metadata_version import QUEUE_REGISTRATION_VERSION, check_allowed
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
 from millstream_metadata.topics.default_protection import DEFAULT_RETENTION_MS, with_registrations
 from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES
 from millstream_metadata.topics.stored_configs import REGISTERED_QUEUES
@@ -22,7 +23,7 @@ _GENERATED = {
     "retention.ms": str(DEFAULT_RETENTION_MS),
 }
 _GENERATED_HEADROOM_BYTES = 4096
-_IGNORED = (DEAD_LETTER_QUEUES, REGISTERED_QUEUES)
+_IGNORED = (DEAD_LETTER_QUEUES, DEAD_LETTER_SOURCES_KEY.name, REGISTERED_QUEUES)
 
 
 def register_queues(

@@ -100,6 +100,7 @@ def test_a_disk_is_full_from_nine_tenths_on_unless_its_size_is_unknown():
     ("changes", "sources", "is_kept"),
     [
         ({}, ["jobs"], False),
+        ({"dead.letter.sources": "jobs"}, ["jobs"], False),
         ({}, [], True),
         ({"retention.ms": "1000"}, ["jobs"], True),
         ({"max.message.bytes": "2000000"}, ["jobs"], True),
