@@ -3,11 +3,13 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from millstream.shared.limits import RECORD_BYTES_MAX
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.default_retention import LOG_RETENTION_MS, highest
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.metadata_version import QUEUE_REGISTRATION_VERSION, check_allowed
 from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.dead_letter_sources import DEAD_LETTER_SOURCES_KEY
 from millstream_metadata.topics.default_protection import DEFAULT_RETENTION_MS, with_registrations
 from millstream_metadata.topics.queue_retention import DEAD_LETTER_QUEUES
 from millstream_metadata.topics.stored_configs import REGISTERED_QUEUES
@@ -21,7 +23,7 @@ _GENERATED = {
     "retention.ms": str(DEFAULT_RETENTION_MS),
 }
 _GENERATED_HEADROOM_BYTES = 4096
-_IGNORED = (DEAD_LETTER_QUEUES, REGISTERED_QUEUES)
+_IGNORED = (DEAD_LETTER_QUEUES, DEAD_LETTER_SOURCES_KEY.name, REGISTERED_QUEUES)
 
 
 def register_queues(
@@ -53,7 +55,7 @@ def _has_generated_retention(
     default_ms = image.retention.applied().get(LOG_RETENTION_MS, DEFAULT_RETENTION_MS)
     if not sizes or highest((default_ms, DEFAULT_RETENTION_MS)) != default_ms:
         return False
-    size = min(max(sizes) + _GENERATED_HEADROOM_BYTES, topic_config.RECORD_BYTES_MAX)
+    size = min(max(sizes) + _GENERATED_HEADROOM_BYTES, RECORD_BYTES_MAX)
     stored = {name: value for name, value in topic.configs.items() if name not in _IGNORED}
     return stored == {**_GENERATED, "max.message.bytes": str(size)}
 
