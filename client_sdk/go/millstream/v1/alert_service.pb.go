@@ -23,8 +23,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The condition on which a rule fires. The first three kinds watch lines. HEALTH watches the cluster, and the others watch consumers, for
-// each group or queue and each of its topics separately.
+// The condition on which a rule fires. THRESHOLD, BELOW, SILENCE and NEW_PATTERN watch lines. HEALTH watches the cluster, and the others
+// watch consumers, for each group or queue and each of its topics separately.
 type AlertKind int32
 
 const (
@@ -51,21 +51,25 @@ const (
 	// `DescribeHealth` has a warning or a critical finding, except those about consumer groups. Each code fires separately for each node.
 	// The value is 1 for a warning, and 2 for a critical finding.
 	AlertKind_ALERT_KIND_HEALTH AlertKind = 9
+	// The count or statistic of the matching lines is less than `AlertRule.below`, in the complete window that ended a minute ago. Without
+	// lines, a count or a sum is zero, also for a group that had lines before. It needs metadata version 18.
+	AlertKind_ALERT_KIND_BELOW AlertKind = 10
 )
 
 // Enum value maps for AlertKind.
 var (
 	AlertKind_name = map[int32]string{
-		0: "ALERT_KIND_UNSPECIFIED",
-		1: "ALERT_KIND_THRESHOLD",
-		2: "ALERT_KIND_SILENCE",
-		3: "ALERT_KIND_NEW_PATTERN",
-		4: "ALERT_KIND_LAG",
-		5: "ALERT_KIND_BACKLOG",
-		6: "ALERT_KIND_STUCK",
-		7: "ALERT_KIND_RETENTION",
-		8: "ALERT_KIND_DEAD_LETTERS",
-		9: "ALERT_KIND_HEALTH",
+		0:  "ALERT_KIND_UNSPECIFIED",
+		1:  "ALERT_KIND_THRESHOLD",
+		2:  "ALERT_KIND_SILENCE",
+		3:  "ALERT_KIND_NEW_PATTERN",
+		4:  "ALERT_KIND_LAG",
+		5:  "ALERT_KIND_BACKLOG",
+		6:  "ALERT_KIND_STUCK",
+		7:  "ALERT_KIND_RETENTION",
+		8:  "ALERT_KIND_DEAD_LETTERS",
+		9:  "ALERT_KIND_HEALTH",
+		10: "ALERT_KIND_BELOW",
 	}
 	AlertKind_value = map[string]int32{
 		"ALERT_KIND_UNSPECIFIED":  0,
@@ -78,6 +82,7 @@ var (
 		"ALERT_KIND_RETENTION":    7,
 		"ALERT_KIND_DEAD_LETTERS": 8,
 		"ALERT_KIND_HEALTH":       9,
+		"ALERT_KIND_BELOW":        10,
 	}
 )
 
@@ -388,12 +393,12 @@ type AlertRule struct {
 	WindowMs uint64 `protobuf:"varint,5,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
 	// Only for THRESHOLD and BACKLOG: the highest value at which the rule does not fire.
 	Above float64 `protobuf:"fixed64,6,opt,name=above,proto3" json:"above,omitempty"`
-	// Only for THRESHOLD: a statistic such as `p95(duration_ms)`. Empty: the number of lines.
+	// Only for THRESHOLD and BELOW: a statistic such as `p95(duration_ms)`. Empty: the number of lines.
 	Statistic string `protobuf:"bytes,7,opt,name=statistic,proto3" json:"statistic,omitempty"`
-	// Up to four fields. Each combination of their values fires and resolves separately. Only for THRESHOLD and SILENCE.
+	// Up to four fields. Each combination of their values fires and resolves separately. Only for THRESHOLD, BELOW and SILENCE.
 	GroupBy []string `protobuf:"bytes,8,rep,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
-	// How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE with
-	// `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and five minutes for SILENCE. Not for other rules.
+	// How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE and BELOW with
+	// `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and otherwise five minutes. Not for other rules.
 	BaselineMs uint64 `protobuf:"varint,9,opt,name=baseline_ms,json=baselineMs,proto3" json:"baseline_ms,omitempty"`
 	// The names of the destinations to notify.
 	Destinations []string `protobuf:"bytes,10,rep,name=destinations,proto3" json:"destinations,omitempty"`
@@ -415,7 +420,11 @@ type AlertRule struct {
 	// Only for HEALTH, and instead of `findings`: the codes not to watch.
 	IgnoredFindings []string `protobuf:"bytes,18,rep,name=ignored_findings,json=ignoredFindings,proto3" json:"ignored_findings,omitempty"`
 	// The threshold in decimal notation, if it is not the shortest decimal that denotes `above`, which must be the nearest double.
-	ExactAbove    string `protobuf:"bytes,19,opt,name=exact_above,json=exactAbove,proto3" json:"exact_above,omitempty"`
+	ExactAbove string `protobuf:"bytes,19,opt,name=exact_above,json=exactAbove,proto3" json:"exact_above,omitempty"`
+	// Only for BELOW: the lowest value at which the rule does not fire.
+	Below float64 `protobuf:"fixed64,20,opt,name=below,proto3" json:"below,omitempty"`
+	// As `exact_above`, for `below`.
+	ExactBelow    string `protobuf:"bytes,21,opt,name=exact_below,json=exactBelow,proto3" json:"exact_below,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -579,6 +588,20 @@ func (x *AlertRule) GetIgnoredFindings() []string {
 func (x *AlertRule) GetExactAbove() string {
 	if x != nil {
 		return x.ExactAbove
+	}
+	return ""
+}
+
+func (x *AlertRule) GetBelow() float64 {
+	if x != nil {
+		return x.Below
+	}
+	return 0
+}
+
+func (x *AlertRule) GetExactBelow() string {
+	if x != nil {
+		return x.ExactBelow
 	}
 	return ""
 }
@@ -862,7 +885,7 @@ type AlertFiring struct {
 	// The value of each field of `AlertRule.group_by`. For NEW_PATTERN, the key `pattern` has the template. A rule on consumers has the
 	// keys `group` or `queue`, and `topic`. HEALTH has `finding`, and `node` if a node is at fault.
 	Group map[string]string `protobuf:"bytes,1,rep,name=group,proto3" json:"group,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The current count or statistic. In a test, it is the highest of the period.
+	// The current count or statistic. In a test, it is the highest of the period, or the lowest for BELOW.
 	Value float64 `protobuf:"fixed64,2,opt,name=value,proto3" json:"value,omitempty"`
 	// When the group began to fire, milliseconds since 1970 UTC.
 	SinceMs int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
@@ -1907,7 +1930,7 @@ type TestAlertRuleResponse struct {
 	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	// The time between two evaluations of the test, milliseconds.
 	StepMs uint64 `protobuf:"varint,5,opt,name=step_ms,json=stepMs,proto3" json:"step_ms,omitempty"`
-	// The highest count or statistic of any window, which helps to choose a threshold. Unset: there is none.
+	// The highest count or statistic of any window, or the lowest for BELOW, which helps to choose a threshold. Unset: there is none.
 	PeakValue *float64 `protobuf:"fixed64,6,opt,name=peak_value,json=peakValue,proto3,oneof" json:"peak_value,omitempty"`
 	// Sentences for people about probable mistakes, and about lines that the test could not count. Always show them.
 	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -2740,7 +2763,7 @@ var File_millstream_v1_alert_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\n" +
-	"!millstream/v1/alert_service.proto\x12\rmillstream.v1\"\xa6\x05\n" +
+	"!millstream/v1/alert_service.proto\x12\rmillstream.v1\"\xdd\x05\n" +
 	"\tAlertRule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x14\n" +
@@ -2763,7 +2786,10 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\bfindings\x18\x11 \x03(\tR\bfindings\x12)\n" +
 	"\x10ignored_findings\x18\x12 \x03(\tR\x0fignoredFindings\x12\x1f\n" +
 	"\vexact_above\x18\x13 \x01(\tR\n" +
-	"exactAbove\x1a9\n" +
+	"exactAbove\x12\x14\n" +
+	"\x05below\x18\x14 \x01(\x01R\x05below\x12\x1f\n" +
+	"\vexact_below\x18\x15 \x01(\tR\n" +
+	"exactBelow\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd4\x02\n" +
@@ -2956,7 +2982,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x1bTestAlertDestinationRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"4\n" +
 	"\x1cTestAlertDestinationResponse\x12\x14\n" +
-	"\x05error\x18\x01 \x01(\tR\x05error*\x85\x02\n" +
+	"\x05error\x18\x01 \x01(\tR\x05error*\x9b\x02\n" +
 	"\tAlertKind\x12\x1a\n" +
 	"\x16ALERT_KIND_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ALERT_KIND_THRESHOLD\x10\x01\x12\x16\n" +
@@ -2967,7 +2993,9 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x10ALERT_KIND_STUCK\x10\x06\x12\x18\n" +
 	"\x14ALERT_KIND_RETENTION\x10\a\x12\x1b\n" +
 	"\x17ALERT_KIND_DEAD_LETTERS\x10\b\x12\x15\n" +
-	"\x11ALERT_KIND_HEALTH\x10\t*\x87\x01\n" +
+	"\x11ALERT_KIND_HEALTH\x10\t\x12\x14\n" +
+	"\x10ALERT_KIND_BELOW\x10\n" +
+	"*\x87\x01\n" +
 	"\n" +
 	"AlertState\x12\x1b\n" +
 	"\x17ALERT_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +

@@ -52,7 +52,7 @@ type AlertServiceClient interface {
 	DeleteAlertRule(ctx context.Context, in *DeleteAlertRuleRequest, opts ...grpc.CallOption) (*DeleteAlertRuleResponse, error)
 	// Suppresses the notifications of a rule for a time, or ends that. A muted rule is still evaluated.
 	MuteAlertRule(ctx context.Context, in *MuteAlertRuleRequest, opts ...grpc.CallOption) (*MuteAlertRuleResponse, error)
-	// Makes a SILENCE rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
+	// Makes a SILENCE or BELOW rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
 	// as a change of the rule. Fails with UNKNOWN_RESOURCE if the rule expects no such group.
 	ForgetAlertGroups(ctx context.Context, in *ForgetAlertGroupsRequest, opts ...grpc.CallOption) (*ForgetAlertGroupsResponse, error)
 	// Lists rules with their state.
@@ -197,7 +197,7 @@ type AlertServiceServer interface {
 	DeleteAlertRule(context.Context, *DeleteAlertRuleRequest) (*DeleteAlertRuleResponse, error)
 	// Suppresses the notifications of a rule for a time, or ends that. A muted rule is still evaluated.
 	MuteAlertRule(context.Context, *MuteAlertRuleRequest) (*MuteAlertRuleResponse, error)
-	// Makes a SILENCE rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
+	// Makes a SILENCE or BELOW rule stop expecting some groups until they log again, and resolves their alerts. It needs the same permissions
 	// as a change of the rule. Fails with UNKNOWN_RESOURCE if the rule expects no such group.
 	ForgetAlertGroups(context.Context, *ForgetAlertGroupsRequest) (*ForgetAlertGroupsResponse, error)
 	// Lists rules with their state.

@@ -1584,7 +1584,8 @@ type SubscribeRequest struct {
 	// Where to start. Unset: at the latest offset.
 	Start *Position `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
 	// Where to stop (exclusive). Unset: never. `latest` means the end at the start of the call. With a timestamp, the call continues
-	// until there is a record with that timestamp or a later one.
+	// until there is a record with that timestamp or a later one. If an open transaction hides finished records, a call with `latest`
+	// or `newest` waits up to five seconds for it, and then ends with OFFSET_NOT_AVAILABLE.
 	Stop *Position `protobuf:"bytes,4,opt,name=stop,proto3" json:"stop,omitempty"`
 	// Stop after this many records in total. Zero: no limit.
 	MaxRecords uint64 `protobuf:"varint,5,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
@@ -2190,8 +2191,11 @@ type ListOffsetsRequest struct {
 	Forwarded bool `protobuf:"varint,2,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
 	// With read_committed, `latest` is the last stable offset, and no lookup goes beyond it.
 	IsolationLevel IsolationLevel `protobuf:"varint,3,opt,name=isolation_level,json=isolationLevel,proto3,enum=millstream.v1.IsolationLevel" json:"isolation_level,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For a read_committed reader that reads to the end. If open transactions hide finished records, wait up to five seconds until
+	// those are readable, and otherwise set `OffsetAnswer.incomplete`.
+	WaitForTransactions bool `protobuf:"varint,4,opt,name=wait_for_transactions,json=waitForTransactions,proto3" json:"wait_for_transactions,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ListOffsetsRequest) Reset() {
@@ -2243,6 +2247,13 @@ func (x *ListOffsetsRequest) GetIsolationLevel() IsolationLevel {
 		return x.IsolationLevel
 	}
 	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
+}
+
+func (x *ListOffsetsRequest) GetWaitForTransactions() bool {
+	if x != nil {
+		return x.WaitForTransactions
+	}
+	return false
 }
 
 // One offset to look up.
@@ -2384,7 +2395,9 @@ type OffsetAnswer struct {
 	// Current leader epoch on the responding broker.
 	LeaderEpoch uint32 `protobuf:"varint,8,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	// Whether to retry. Unset on success.
-	Retry         RetryAdvice `protobuf:"varint,9,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
+	Retry RetryAdvice `protobuf:"varint,9,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
+	// With `wait_for_transactions`, a message that names the open transaction which still hides finished records. Empty: none does.
+	Incomplete    string `protobuf:"bytes,10,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2480,6 +2493,13 @@ func (x *OffsetAnswer) GetRetry() RetryAdvice {
 		return x.Retry
 	}
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
+}
+
+func (x *OffsetAnswer) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
 }
 
 // The partitions whose log start offsets to advance.
@@ -3374,18 +3394,19 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\n" +
 	"\bkey_formB\f\n" +
 	"\n" +
-	"value_form\"\xb0\x01\n" +
+	"value_form\"\xe4\x01\n" +
 	"\x12ListOffsetsRequest\x124\n" +
 	"\aqueries\x18\x01 \x03(\v2\x1a.millstream.v1.OffsetQueryR\aqueries\x12\x1c\n" +
 	"\tforwarded\x18\x02 \x01(\bR\tforwarded\x12F\n" +
-	"\x0fisolation_level\x18\x03 \x01(\x0e2\x1d.millstream.v1.IsolationLevelR\x0eisolationLevel\"\x91\x01\n" +
+	"\x0fisolation_level\x18\x03 \x01(\x0e2\x1d.millstream.v1.IsolationLevelR\x0eisolationLevel\x122\n" +
+	"\x15wait_for_transactions\x18\x04 \x01(\bR\x13waitForTransactions\"\x91\x01\n" +
 	"\vOffsetQuery\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x03 \x01(\rR\tpartition\x123\n" +
 	"\bposition\x18\x04 \x01(\v2\x17.millstream.v1.PositionR\bposition\"L\n" +
 	"\x13ListOffsetsResponse\x125\n" +
-	"\aanswers\x18\x01 \x03(\v2\x1b.millstream.v1.OffsetAnswerR\aanswers\"\xdf\x02\n" +
+	"\aanswers\x18\x01 \x03(\v2\x1b.millstream.v1.OffsetAnswerR\aanswers\"\xff\x02\n" +
 	"\fOffsetAnswer\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
@@ -3395,7 +3416,11 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x06offset\x18\x06 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12&\n" +
 	"\ftimestamp_ms\x18\a \x01(\x03H\x01R\vtimestampMs\x88\x01\x01\x12!\n" +
 	"\fleader_epoch\x18\b \x01(\rR\vleaderEpoch\x120\n" +
-	"\x05retry\x18\t \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retryB\t\n" +
+	"\x05retry\x18\t \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retry\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\n" +
+	" \x01(\tR\n" +
+	"incompleteB\t\n" +
 	"\a_offsetB\x0f\n" +
 	"\r_timestamp_ms\"q\n" +
 	"\x14DeleteRecordsRequest\x12;\n" +

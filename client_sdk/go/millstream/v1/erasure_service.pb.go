@@ -202,8 +202,7 @@ type ErasurePlan struct {
 	OmittedDeadLetterTopics []string `protobuf:"bytes,9,rep,name=omitted_dead_letter_topics,json=omittedDeadLetterTopics,proto3" json:"omitted_dead_letter_topics,omitempty"`
 	// Always true. It can be false only in a plan of version 0.7.0, whose erasure also deletes records that it has not scanned.
 	IncludesDeadLetters bool `protobuf:"varint,10,opt,name=includes_dead_letters,json=includesDeadLetters,proto3" json:"includes_dead_letters,omitempty"`
-	// True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
-	// `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
+	// Set only by release 0.7.0, whose queries could miss the other names of a field in a schema.
 	MissesSchemaVersions bool `protobuf:"varint,11,opt,name=misses_schema_versions,json=missesSchemaVersions,proto3" json:"misses_schema_versions,omitempty"`
 	// The `warnings` about places that may have matches, and that the erasure leaves unchanged.
 	RemainingPlaces []string `protobuf:"bytes,12,rep,name=remaining_places,json=remainingPlaces,proto3" json:"remaining_places,omitempty"`
@@ -389,7 +388,7 @@ type EraseRequest struct {
 	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
 	// As in the plan's request.
 	Anywhere bool `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
-	// Erase despite `ErasurePlan.misses_schema_versions`.
+	// Has no effect after release 0.7.0.
 	IgnoreSchemaVersions bool `protobuf:"varint,4,opt,name=ignore_schema_versions,json=ignoreSchemaVersions,proto3" json:"ignore_schema_versions,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache

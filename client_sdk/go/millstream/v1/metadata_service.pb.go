@@ -1010,9 +1010,11 @@ type WatchClusterResponse struct {
 	// True in the first message if the cluster was restored from a backup or emptied since the request's `history`. All versions,
 	// epochs and offsets that the client knows are then invalid. The client must accept this message regardless of its version, and
 	// must not commit or continue reading from its old positions. Without this flag, a lower version only means that the node lags.
-	Diverged      bool `protobuf:"varint,10,opt,name=diverged,proto3" json:"diverged,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Diverged bool `protobuf:"varint,10,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// In the first message, the `max.message.bytes` of the topics that do not set it. Release 0.7.0 sends 0.
+	DefaultMaxMessageBytes uint32 `protobuf:"varint,11,opt,name=default_max_message_bytes,json=defaultMaxMessageBytes,proto3" json:"default_max_message_bytes,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *WatchClusterResponse) Reset() {
@@ -1113,6 +1115,13 @@ func (x *WatchClusterResponse) GetDiverged() bool {
 		return x.Diverged
 	}
 	return false
+}
+
+func (x *WatchClusterResponse) GetDefaultMaxMessageBytes() uint32 {
+	if x != nil {
+		return x.DefaultMaxMessageBytes
+	}
+	return 0
 }
 
 // Requests a description of the cluster.
@@ -4309,7 +4318,7 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\n" +
 	"all_topics\x18\x02 \x01(\bR\tallTopics\x12-\n" +
 	"\x13accept_out_of_touch\x18\x03 \x01(\bR\x10acceptOutOfTouch\x12\x19\n" +
-	"\ahistory\x18\xe8\a \x01(\fR\ahistory\"\xf7\x02\n" +
+	"\ahistory\x18\xe8\a \x01(\fR\ahistory\"\xb2\x03\n" +
 	"\x14WatchClusterResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x1d\n" +
@@ -4322,7 +4331,8 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x0emissing_topics\x18\b \x03(\tR\rmissingTopics\x12\x18\n" +
 	"\ahistory\x18\t \x01(\fR\ahistory\x12\x1a\n" +
 	"\bdiverged\x18\n" +
-	" \x01(\bR\bdiverged\"\x7f\n" +
+	" \x01(\bR\bdiverged\x129\n" +
+	"\x19default_max_message_bytes\x18\v \x01(\rR\x16defaultMaxMessageBytes\"\x7f\n" +
 	"\x16DescribeClusterRequest\x12@\n" +
 	"\vconsistency\x18\x01 \x01(\v2\x1e.millstream.v1.ReadConsistencyR\vconsistency\x12#\n" +
 	"\rinclude_loads\x18\x02 \x01(\bR\fincludeLoads\"\x95\x02\n" +

@@ -1007,7 +1007,7 @@ type TestPolicyResponse struct {
 	// A few of the newest affected lines.
 	Examples []*PolicyExample `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
 	// A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
-	// suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
+	// suits an erasure.
 	Query string `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
 	// Sentences for people, which need no confirmation. They report, for example, a field that no line has, a parser that a mask would
 	// break, and the values that only the stored policy of this name masks.

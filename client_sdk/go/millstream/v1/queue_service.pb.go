@@ -1583,9 +1583,11 @@ type QueuePartition struct {
 	ExpiredAgeMs *uint64 `protobuf:"varint,16,opt,name=expired_age_ms,json=expiredAgeMs,proto3,oneof" json:"expired_age_ms,omitempty"`
 	// The delay of the record that is due last, from its append to its due time, in milliseconds. Unset: no record is known to be
 	// delayed, or the leader did not respond.
-	LastDelayMs   *uint64 `protobuf:"varint,17,opt,name=last_delay_ms,json=lastDelayMs,proto3,oneof" json:"last_delay_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastDelayMs *uint64 `protobuf:"varint,17,opt,name=last_delay_ms,json=lastDelayMs,proto3,oneof" json:"last_delay_ms,omitempty"`
+	// Number of failed records whose dead letters are not written yet.
+	PendingDeadLetters uint64 `protobuf:"varint,18,opt,name=pending_dead_letters,json=pendingDeadLetters,proto3" json:"pending_dead_letters,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *QueuePartition) Reset() {
@@ -1733,6 +1735,13 @@ func (x *QueuePartition) GetExpiredAgeMs() uint64 {
 func (x *QueuePartition) GetLastDelayMs() uint64 {
 	if x != nil && x.LastDelayMs != nil {
 		return *x.LastDelayMs
+	}
+	return 0
+}
+
+func (x *QueuePartition) GetPendingDeadLetters() uint64 {
+	if x != nil {
+		return x.PendingDeadLetters
 	}
 	return 0
 }
@@ -2234,7 +2243,7 @@ const file_millstream_v1_queue_service_proto_rawDesc = "" +
 	"clientHost\x12\x16\n" +
 	"\x06topics\x18\x04 \x03(\tR\x06topics\x12\x1f\n" +
 	"\vin_progress\x18\x05 \x01(\rR\n" +
-	"inProgress\"\xf4\x04\n" +
+	"inProgress\"\xa6\x05\n" +
 	"\x0eQueuePartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12!\n" +
@@ -2256,7 +2265,8 @@ const file_millstream_v1_queue_service_proto_rawDesc = "" +
 	"\aproblem\x18\x0e \x01(\tR\aproblem\x12!\n" +
 	"\fhas_position\x18\x0f \x01(\bR\vhasPosition\x12)\n" +
 	"\x0eexpired_age_ms\x18\x10 \x01(\x04H\x02R\fexpiredAgeMs\x88\x01\x01\x12'\n" +
-	"\rlast_delay_ms\x18\x11 \x01(\x04H\x03R\vlastDelayMs\x88\x01\x01B\r\n" +
+	"\rlast_delay_ms\x18\x11 \x01(\x04H\x03R\vlastDelayMs\x88\x01\x01\x120\n" +
+	"\x14pending_dead_letters\x18\x12 \x01(\x04R\x12pendingDeadLettersB\r\n" +
 	"\v_end_offsetB\x10\n" +
 	"\x0e_oldest_age_msB\x11\n" +
 	"\x0f_expired_age_msB\x10\n" +

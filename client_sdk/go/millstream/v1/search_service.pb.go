@@ -1262,8 +1262,9 @@ func (x *SearchCount) GetEmptyTexts() []uint32 {
 	return nil
 }
 
-// A statistic of one group. A value is a number if it is finite, and a query such as `field>=0` compares it as one. Every element of an array
-// is a value. A percentile is the smallest value that at least this share of the values do not exceed.
+// A statistic of one group. A value is a number if a query such as `field>=0` compares it as one, so a result may be infinite. A sum of
+// opposite infinities is NaN. Every element of an array is a value.
+// A percentile is the smallest value that at least this share of the values do not exceed.
 type SearchStatistic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result, rounded to a double. Unset if the group has no numbers in the field. `distinct` and `occurrences` are always set.
@@ -1457,7 +1458,8 @@ type SearchProgress struct {
 	Hints []string `protobuf:"bytes,11,rep,name=hints,proto3" json:"hints,omitempty"`
 	// The `hints` about negated terms. Such a mistake causes too many hits instead of too few.
 	NegatedHints []string `protobuf:"bytes,12,rep,name=negated_hints,json=negatedHints,proto3" json:"negated_hints,omitempty"`
-	// Sentences for people about records that open transactions hide. Show them even if there are hits.
+	// With `follow`, the subset of `warnings` about the open transactions that the search waits for. Any other search waits briefly for
+	// a transaction that hides finished records, and then reports the failure OFFSET_NOT_AVAILABLE.
 	TransactionHints []string `protobuf:"bytes,13,rep,name=transaction_hints,json=transactionHints,proto3" json:"transaction_hints,omitempty"`
 	// The `hints` that say why the query cannot work on some of the searched lines, for example because none has a field that it
 	// names. Show them even if there are hits. Most appear only when the search of the stored records ends.

@@ -185,8 +185,7 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
   includesDeadLetters: boolean;
 
   /**
-   * True if the query names a field that some schema versions have under another name, or lack although it has a default. The last
-   * `warnings` say how to cover them. `Erase` rejects such a plan without `ignore_schema_versions`.
+   * Set only by release 0.7.0, whose queries could miss the other names of a field in a schema.
    *
    * @generated from field: bool misses_schema_versions = 11;
    */
@@ -263,7 +262,7 @@ export type EraseRequest = Message<"millstream.v1.EraseRequest"> & {
   anywhere: boolean;
 
   /**
-   * Erase despite `ErasurePlan.misses_schema_versions`.
+   * Has no effect after release 0.7.0.
    *
    * @generated from field: bool ignore_schema_versions = 4;
    */

@@ -580,7 +580,7 @@ export type TestPolicyResponse = Message<"millstream.v1.TestPolicyResponse"> & {
 
   /**
    * A query that finds the lines that the policy selects. For a mask, it finds the lines that still have a value to mask, so it also
-   * suits an erasure. Like every search, it also finds the lines that only mention a value of the condition.
+   * suits an erasure.
    *
    * @generated from field: string query = 4;
    */

@@ -818,8 +818,9 @@ export const SearchCountSchema: GenMessage<SearchCount> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 11);
 
 /**
- * A statistic of one group. A value is a number if it is finite, and a query such as `field>=0` compares it as one. Every element of an array
- * is a value. A percentile is the smallest value that at least this share of the values do not exceed.
+ * A statistic of one group. A value is a number if a query such as `field>=0` compares it as one, so a result may be infinite. A sum of
+ * opposite infinities is NaN. Every element of an array is a value.
+ * A percentile is the smallest value that at least this share of the values do not exceed.
  *
  * @generated from message millstream.v1.SearchStatistic
  */
