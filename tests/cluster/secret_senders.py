@@ -254,7 +254,7 @@ PROGRAMS = {
     **{f"java-kafka-{codec}": partial(_produce_by_kafka, JavaTools, codec) for codec in CODECS},
     "java-kafka-transaction": _produce_in_java_transaction,
 }
-#: The senders that have idempotence, and split or shorten a long line.
+#: The senders that have idempotence, and split a long line.
 SHIPPERS = {"handler": _log, "ship": _ship}
 _PUSHES = {
     "upload": _upload,
@@ -274,5 +274,5 @@ _PUSHES = {
 #: The protocols in which a retry may store lines twice.
 PUSHERS = {name: partial(_retried, push) for name, push in _PUSHES.items()}
 PUBLISHERS = {"publish": partial(_retried, _publish)}
-#: The senders whose long lines are stored. Syslog, and OTLP outside of Loki's API, reject them.
-CUTTERS = {*SHIPPERS, "upload", *(name for name in PUSHERS if name.startswith("loki-"))}
+#: The senders whose long lines are stored.
+CUTTERS = {*SHIPPERS, *PUSHERS}

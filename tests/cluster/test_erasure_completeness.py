@@ -4,14 +4,15 @@ import json
 
 import pytest
 
-from millstream import Admin, AlertRule, NewTopic, Producer
+from millstream import Admin, AlertRule, NewTopic, Producer, search
+from millstream.logging.pieces import pieces_of
 from millstream.testing import Cluster
 from millstream_server.erasure.broker import follow_ups
 from millstream_server.erasure.planning.split_lines import PORTION_BYTES_MAX
-from millstream_server.logs.fields.split_lines import pieces_of
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, write
 from tests.cluster.uploads import post
 from tests.fakes.s3_versions import delete_noncurrent_versions, enable_versioning
+from tests.fakes.split_lines import whole_lines
 from tests.stored_text import files_with
 from tests.waiting import wait_until
 
@@ -66,7 +67,10 @@ def test_a_split_line_is_judged_as_a_whole(node, run):
     assert "no record matches" in run(node, "erase", "long", "user!=ann NOT token")
     assert "offset 0: {" in run(node, "erase", "long", "user=ann", "--dry-run")
     run(node, "erase", "long", token, *CONFIRMED)
-    assert b"".join(consumed(node, "long").values()).decode() == lines[0]
+    assert whole_lines(search("long", "", bootstrap_servers=node.bootstrap_servers)) == lines[:1]
+    # Only the restored line has the whole text.
+    run(node, "erase", "long", f"text={'x' * 3000}", *CONFIRMED)
+    assert consumed(node, "long") == {}
 
 
 def test_a_line_that_is_too_long_for_its_fields_is_reported_with_its_position(node, run):

@@ -74,7 +74,8 @@ INVALID_POSTS = [
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     with syslog_node(tmp_path_factory.mktemp("node")) as (running, admin):
-        admin.alter_configs({"syslog": {"max.message.bytes": "2000"}})
+        # This leaves no space for the pieces of a long message.
+        admin.alter_configs({"syslog": {"max.message.bytes": "250"}})
         yield running
 
 

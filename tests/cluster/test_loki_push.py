@@ -90,8 +90,8 @@ def test_oversized_lines_and_metadata_are_stored_in_pieces_and_in_order(address,
     ("app", "form", "metadata"),
     [
         ("text", "ERROR %s", {}),
-        ("first", '{"level": 50, "items": "%s"}', {}),
-        ("last", '{"items":"%s","severity":"ERROR"}', {}),
+        ("first", '{"level": 50, "items": "%s', {}),
+        ("last", '{"items":"%s","severity":"ERROR"', {}),
         ("pushed", "INFO %s", {"level": "error"}),
     ],
 )
@@ -104,6 +104,15 @@ def test_pieces_have_their_lines_level_and_id_and_whole_values(address, app, for
     assert "".join(found.lines) == line
     assert sum(piece.count("green tea") for piece in found.lines) == 1_000
     assert len(hits(address, f"split_line={labels['split_line']}")) == len(found.lines) > 1
+
+
+def test_a_long_line_of_json_is_one_error_with_its_fields(address):
+    line = json.dumps({"items": "green tea," * 1_000, "severity": "ERROR", "order": 7})
+    body = as_json(({"app": "json"}, [(NOW, line)]))
+    assert push(address, body, {"X-Scope-OrgID": "strict"})[0] == 204
+    query = '{app="json", detected_level="error"}'
+    [short] = get(address, "query_range", query=query, start=NOW, end=NOW + 1).lines
+    assert json.loads(short)["order"] == 7
 
 
 def test_the_deprecated_path_accepts_protobuf_and_the_older_json(address):

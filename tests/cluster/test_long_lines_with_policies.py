@@ -2,19 +2,19 @@
 
 import json
 import time
-from collections import defaultdict
 from random import Random
 
 import pytest
 
 from millstream import Admin, NewTopic, Policy, search
+from millstream.logging import split_ids
 from millstream.testing import Cluster
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries import cut_lines
-from millstream_server.logs.fields import split_lines
 from millstream_server.policies.broker import feature
 from tests.cluster.loki_pushes import as_json, push
 from tests.cluster.uploads import post
+from tests.fakes.split_lines import whole_lines
 
 RECORD_BYTES_MAX = 2_000
 NOW_NS = time.time_ns()
@@ -58,10 +58,7 @@ class Site:
 
     def lines(self):
         """Return the stored lines, with their pieces joined."""
-        lines = defaultdict(str)
-        for hit in self.hits():
-            lines[dict(hit.headers).get("split_line", hit.offset)] += hit.value.decode()
-        return list(lines.values())
+        return whole_lines(self.hits())
 
 
 @pytest.fixture(scope="module")
@@ -143,7 +140,7 @@ def test_a_sample_keeps_a_long_line_together_with_its_trace(site):
 
 def test_a_sample_keeps_its_share_of_identical_lines_whole(site, monkeypatch):
     chance = Random(1)
-    monkeypatch.setattr(split_lines, "token_hex", lambda size: chance.randbytes(size).hex())
+    monkeypatch.setattr(split_ids, "token_hex", lambda size: chance.randbytes(size).hex())
     site.create_policy(sample=0.5, where="service=cart")
     line = PADDING[:2_500]
     assert site.send(*[line] * 80)[0] == 200

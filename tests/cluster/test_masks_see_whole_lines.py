@@ -5,14 +5,17 @@ import json
 import logging
 import textwrap
 from random import Random
+from time import time_ns
 
 import pytest
 
 from millstream import Admin, NewTopic, Policy, search
 from millstream.logging import MillstreamHandler
+from tests.cluster.loki_pushes import as_json, push
 from tests.cluster.test_ship_files import User
 from tests.cluster.uploads import post
 from tests.fakes.journal_folder import JournalFolder
+from tests.fakes.split_lines import whole_lines
 
 SECRET = "TOPSECRET"
 KEY_BODY = textwrap.wrap(base64.b64encode(b"0" + Random(1).randbytes(2400)).decode(), 64)
@@ -57,9 +60,26 @@ class Site(User):
     def by_http(self, lines):
         assert post(self.node.address, f"topic={self.topic}", "\n".join(lines).encode())[0] == 200
 
+    def by_handler(self, lines):
+        handler = MillstreamHandler(
+            self.topic, bootstrap_servers=self.node.address, spool=False, flush_timeout=60
+        )
+        handler.setFormatter(logging.Formatter())
+        for line in lines:
+            handler.handle(logging.makeLogRecord({"msg": line}))
+        handler.close()
+
+    def by_loki(self, lines):
+        body = as_json(({"app": "cart"}, [(time_ns(), line) for line in lines]))
+        tenant = {"X-Scope-OrgID": self.topic.removeprefix("logs.")}
+        assert push(self.node.address, body, tenant)[0] == 204
+
+    def count(self, query):
+        return len(list(search(self.topic, query, bootstrap_servers=self.node.address)))
+
     def stored(self):
         hits = search(self.topic, "", bootstrap_servers=self.node.address)
-        return "".join(hit.value.decode() for hit in sorted(hits, key=lambda hit: hit.offset))
+        return "".join(whole_lines(hits))
 
 
 @pytest.fixture
@@ -72,7 +92,17 @@ def site(shared_node, tmp_path, capsys, monkeypatch):
 ROUTES = ["by_file", "by_container", "by_pipe", "by_journal", "by_http"]
 
 
-@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("route", [*ROUTES, "by_handler", "by_loki"])
+def test_the_fields_of_a_long_line_are_found_once_and_its_removed_text_is_masked(site, route):
+    site.prepare(2**20, mask_regexes=SECRET)
+    body = f"{'x y ' * 190_000}needle {SECRET} {'x y ' * 190_000}"
+    getattr(site, route)([json.dumps({"body": body, "level": "error", "order": 7})])
+    queries = ["level=error order=7", "level=error", "needle", f"MASKED-{site.mask}", SECRET]
+    assert list(map(site.count, queries)) == [1, 1, 1, 1, 0]
+    assert body.replace(SECRET, f"MASKED-{site.mask}") in site.stored()
+
+
+@pytest.mark.parametrize("route", [*ROUTES, "by_handler"])
 @pytest.mark.parametrize("record_bytes_max", [2_000, 2**20])
 def test_a_field_that_exceeds_a_record_is_masked_whole(site, route, record_bytes_max):
     site.prepare(record_bytes_max, mask_fields="session", where="state=paid")
@@ -115,7 +145,11 @@ def test_a_mask_ignores_a_condition_that_the_logging_handler_may_have_left_out(s
     site.prepare(2_000, mask_regexes=SECRET, where="paid")
     padding = "" if extra else "green tea " * 500
     handler = MillstreamHandler(
-        site.topic, bootstrap_servers=site.node.address, spool=False, flush_timeout=60
+        site.topic,
+        bootstrap_servers=site.node.address,
+        spool=False,
+        flush_timeout=60,
+        memory_bytes=3_600,
     )
     fields = {"msg": f"{SECRET} {padding}paid {padding}" if padding else SECRET}
     handler.handle(logging.makeLogRecord(fields | extra | {"state": "paid" if extra else ""}))

@@ -223,10 +223,11 @@ def test_too_few_brokers_for_a_new_topic_is_a_temporary_error():
 
 def test_records_that_can_never_be_stored_are_counted_and_the_others_stored():
     with Cluster(config={**BY_SERVICE, "auto.create.topics.enable": False}) as cluster:
-        create(cluster, "logs.shop", {"max.message.bytes": "1024"})
+        # This leaves no space for the pieces of a long record.
+        create(cluster, "logs.shop", {"max.message.bytes": "280"})
         answer = export(cluster, logs("shop", "1", "x" * 1_000, "2"), logs("other", "3", "4"))
         assert answer.partial_success.rejected_log_records == 3
-        assert "max.message.bytes=1024" in answer.partial_success.error_message
+        assert "max.message.bytes=280" in answer.partial_success.error_message
         assert messages(read(cluster, 2, "logs.shop")) == ["1", "2"]
         assert failure(cluster, logs("other", "5")) == (
             "NOT_FOUND",

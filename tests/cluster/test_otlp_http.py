@@ -16,11 +16,13 @@ import pytest
 from google.rpc.status_pb2 import Status
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
-from millstream import Admin, Consumer, NewTopic
+from millstream import Admin, Consumer, NewTopic, Policy, search
 from millstream.testing import Cluster
+from millstream_server.logs.ingestion import writer
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.signals import LOGS, SIGNALS, TRACES, Signal
 from tests.fakes.certificate_authority import Authority
+from tests.fakes.split_lines import whole_lines
 from tests.programs import installed
 
 PROTOBUF, JSON = "application/x-protobuf", "application/json"
@@ -129,15 +131,28 @@ def test_an_export_over_tls_needs_a_client_certificate(tmp_path: Path) -> None:
             assert send(connection, JSON, body)[0].status == 200
 
 
-def test_a_partial_success_counts_invalid_and_oversized_records(cluster: Cluster) -> None:
-    create(cluster, "partial", {"max.message.bytes": "1024"})
-    address, lines = cluster.bootstrap_servers, ("1", "x" * 2_000, "bad")
-    response, data = post(address, PROTOBUF, export(PROTOBUF, "partial", *lines))
-    partial = otlp.ExportLogsServiceResponse.FromString(data).partial_success
-    assert (response.status, partial.rejected_log_records) == (200, 1)
-    response, data = post(address, JSON, export(JSON, "partial", *lines).replace(b'"bad"', b"7"))
-    assert (response.status, json.loads(data)["partialSuccess"]["rejectedLogRecords"]) == (200, "2")
-    assert messages(cluster, "partial", 3) == ["1", "bad", "1"]
+def test_a_partial_success_counts_invalid_records(cluster: Cluster) -> None:
+    body = export(JSON, "partial", "1", "bad").replace(b'"bad"', b"7")
+    response, data = post(cluster.bootstrap_servers, JSON, body)
+    assert (response.status, json.loads(data)["partialSuccess"]["rejectedLogRecords"]) == (200, "1")
+    assert messages(cluster, "partial", 1) == ["1"]
+
+
+@both_types
+def test_an_oversized_record_is_masked_whole_and_keeps_its_fields(
+    cluster: Cluster, kind: str
+) -> None:
+    topic = f"long{len(kind)}"
+    address = cluster.bootstrap_servers
+    create(cluster, topic, {"max.message.bytes": "4096"})
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_policy(Policy(topic, topic, mask_fields="session"))
+    fields = {"note": "green tea " * 900, "session": "secret " * 900, "order": 7}
+    assert post(address, kind, export(kind, topic, "1", json.dumps(fields), "2"))[0].status == 200
+    assert len(list(search(topic, f"order=7 service={topic}", bootstrap_servers=address))) == 1
+    lines = whole_lines(search(topic, "", bootstrap_servers=address))
+    bodies = [json.loads(json.loads(line)["message"]) for line in lines]
+    assert bodies == [1, fields | {"session": f"MASKED-{topic}"}, 2]
 
 
 def test_a_misspelled_field_in_json_gets_a_warning(cluster: Cluster) -> None:
@@ -206,9 +221,12 @@ def test_a_node_without_the_broker_role_names_the_variable_for_each_signal() -> 
 
 
 @pytest.mark.parametrize("kind", [PROTOBUF, JSON, "grpc"])
-def test_lost_lines_are_counted_once_in_the_metrics(cluster: Cluster, kind: str) -> None:
+def test_lost_lines_are_counted_once_in_the_metrics(
+    cluster: Cluster, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     address, topic, large = cluster.bootstrap_servers, f"lost-{kind[-4:]}", "x" * 2_000
     create(cluster, topic, {"max.message.bytes": "1024"})
+    monkeypatch.setattr(writer, "PIECE_BYTES_MIN", 1024)  # A long line is then rejected.
     value_of = cluster._nodes[1]._node._metrics.get_sample_value
     names = [f"millstream_otlp_rejected_{unit}_total" for unit in ("exports", "records")]
 

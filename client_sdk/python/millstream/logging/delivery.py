@@ -3,9 +3,9 @@
 import codecs
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from itertools import accumulate, chain, groupby
+from itertools import accumulate, chain, groupby, islice
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -26,8 +26,8 @@ from millstream._producer.ignored_failures import ignore_failures
 from millstream._producer.receipt import Receipt, Receipts
 from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
 from millstream.logging.line import Line
+from millstream.logging.long_lines import split_long_lines
 from millstream.logging.problem_reporter import ProblemReporter
-from millstream.logging.shortening import shorten
 from millstream.record import CODEC_NUMBERS, UnsupportedCodecError
 from millstream.record.compression import require_codec
 from millstream.shared.limits import RECORD_BYTES_MAX
@@ -36,11 +36,7 @@ from millstream.shared.limits import RECORD_BYTES_MAX
 BLOCK_S = 1.0
 _RECEIPT_WAIT_S = 0.1
 _FOREVER_MS = 2**31 - 1
-_SHORTENED_BYTES_MIN = 128
-
-#: Returns the records for each of some lines, or None if each line is one record. The number is a
-#: limit on the size of a record, which applies besides the topic's.
-SplitLines = Callable[[list[Line], Producer, int], list[list[Line]] | None]
+_PIECE_BYTES_MIN = 128
 
 
 def import_codecs(compression_type: str) -> None:
@@ -72,12 +68,9 @@ class Delivery:
         topic: str,
         options: Mapping[str, Any],
         problems: ProblemReporter,
-        split: SplitLines | None = None,
     ) -> None:
-        """Without ``split``, a line that is too large is shortened."""
         self._topic = topic
-        self._split = split
-        # False until the topic's limit is known, and ``split`` has seen the unsent lines.
+        # False until the topic's limit is known, and the unsent lines have been split.
         self._is_split = False
         # The limit can be lowered while lines are in flight. Each rejection then halves this size.
         self._piece_bytes_max = RECORD_BYTES_MAX
@@ -103,9 +96,6 @@ class Delivery:
         self._unsent: deque[_Run] = deque()
         self._sent: deque[tuple[_Run, Receipt]] = deque()
         self._retries: deque[_Run] = deque()
-        # The values of shortened lines, by index. Only the whole value shows which of its fields
-        # are too long to be secrets, and may therefore keep their ends.
-        self._whole_values: dict[int, bytes] = {}
         self._count = 0
         self._settled = 0
         # Why the last call of ``advance`` left lines undelivered.
@@ -151,7 +141,6 @@ class Delivery:
         self._rejected_bytes = 0
         self._line_ends = []
         self._unsent.clear()
-        self._whole_values.clear()
         self._count = 0
         self._settled = 0
         for _, group in groupby(lines, attrgetter("key")):
@@ -175,7 +164,7 @@ class Delivery:
             ):
                 self.close()  # the producer may have failed fatally, so replace it
                 self._loop = _new_loop()
-        starts = [queue[0].start for queue in (self._retries, self._unsent) if queue]
+        starts = [run.start for run in (*self._retries, *islice(self._unsent, 1))]
         if self._sent:
             oldest, _ = self._sent[0]
             starts.append(oldest.start)
@@ -204,8 +193,8 @@ class Delivery:
                 ignore_failures(self._producer)
             # An error that concerns the topic is raised here, and is not blamed on a line.
             self._producer.partitions_for(self._topic)
-            if self._split and not self._is_split:
-                self._split_unsent(self._split, self._producer)
+            if not self._is_split:
+                self._split_unsent(self._producer)
             while self._unsent:
                 try:
                     self._send_first_run(self._producer)
@@ -216,14 +205,14 @@ class Delivery:
         except MillstreamError as error:
             self.error = error
 
-    def _split_unsent(self, split: SplitLines, producer: Producer) -> None:
+    def _split_unsent(self, producer: Producer) -> None:
         """Replace the unsent lines that are too long with their pieces, and renumber the list."""
         if self._rejected_bytes:
             half = min(self._piece_bytes_max, self._rejected_bytes) // 2
-            self._piece_bytes_max = max(_SHORTENED_BYTES_MIN, half)
+            self._piece_bytes_max = max(_PIECE_BYTES_MIN, half)
         pieces: dict[int, list[Line]] = {}
         for run in self._unsent:
-            records = split(run.lines, producer, self._piece_bytes_max)
+            records = split_long_lines(self._topic, run.lines, producer, self._piece_bytes_max)
             pieces.update(enumerate(records or (), run.start))
         self._is_split = True
         self._rejected_bytes = 0
@@ -265,8 +254,8 @@ class Delivery:
         if half := len(run.lines) // 2:
             self._unsent.appendleft(run.part(half))
             self._unsent.appendleft(run.part(0, half))
-        elif (retry := self._line_to_retry(run.start, run.lines[0], error)) is not None:
-            self._unsent.appendleft(_Run(run.start, [retry]))
+        elif self._may_retry(run.start, run.lines[0], error):
+            self._retry(run.start, run.lines[0])
 
     def _collect(self) -> None:
         deadline_s = Real.monotonic() + _RECEIPT_WAIT_S
@@ -285,15 +274,8 @@ class Delivery:
             for number, line in enumerate(run.lines):
                 error = batch.error_of(place + number)
                 index = run.start + number
-                if isinstance(error, RecordTooLargeError) and self._can_split():
-                    self._is_split = False
-                    self._rejected_bytes = max(self._rejected_bytes, len(line.value), 1)
+                if error is not None and self._may_retry(index, line, error):
                     self._retry(index, line)
-                elif error is not None and (retry := self._line_to_retry(index, line, error)):
-                    self._retry(index, retry)
-
-    def _can_split(self) -> bool:
-        return self._split is not None and self._piece_bytes_max > _SHORTENED_BYTES_MIN
 
     def _retry(self, index: int, line: Line) -> None:
         """The pieces of a line stay in one run, so that they share a batch again."""
@@ -303,21 +285,18 @@ class Delivery:
         else:
             self._retries.append(_Run(index, [line]))
 
-    def _line_to_retry(self, index: int, line: Line, error: MillstreamError) -> Line | None:
-        """Return what to send instead of a line that has failed, or None to drop it."""
-        if isinstance(error, RecordTooLargeError):
-            # The topic's max.message.bytes is unknown here, so halve the line until it fits.
-            whole = self._whole_values.setdefault(index, line.value)
-            value = shorten(whole, max(_SHORTENED_BYTES_MIN, len(line.value) // 2))
-            if len(value) < len(line.value):
-                self._problems.note("shortened", f"shortened a log line: {error}")
-                return line._replace(value=value)
-        elif not isinstance(error, InvalidRequestError | CorruptBatchError):
+    def _may_retry(self, index: int, line: Line, error: MillstreamError) -> bool:
+        """Note the error of a line. Returns False if the line is dropped."""
+        if isinstance(error, RecordTooLargeError) and self._piece_bytes_max > _PIECE_BYTES_MIN:
+            self._is_split = False
+            self._rejected_bytes = max(self._rejected_bytes, len(line.value), 1)
+            return True
+        if not isinstance(error, InvalidRequestError | CorruptBatchError | RecordTooLargeError):
             self.error = error
-            return line
+            return True
         self.rejected += self._lines_before(index + 1) - self._lines_before(index)
         self._problems.note("rejected", f"topic {self._topic!r} rejected a log line: {error}")
-        return None
+        return False
 
 
 def _new_loop() -> LoopThread:

@@ -21,6 +21,7 @@ from millstream.logging.fields.trace_ids import remember_spans_of_django
 from millstream.logging.json_formatter import JsonFormatter
 from millstream.logging.late_lines import LateLines
 from millstream.logging.line import Line
+from millstream.logging.pieces import WHOLE_LINE_BYTES_MAX
 from millstream.logging.problem_reporter import (
     ProblemReporter,
     is_writing_to_stderr,
@@ -33,7 +34,7 @@ from millstream.logging.uncaught import send_uncaught_exceptions
 from millstream.logging.uvicorn_shutdown import is_last_line
 from millstream.shared.units import BYTES, SECONDS
 
-# A line that is too large shrinks to this size, so that a burst of them does not fill the memory.
+# A line that is too large to hold shrinks to this size, so that a burst does not fill the memory.
 _SHORTENED_BYTES = 128 * 1024
 # logging.shutdown calls flush and then close. Calls that follow each other within this time share
 # one timeout.
@@ -100,9 +101,9 @@ class MillstreamHandler(logging.Handler):
             spool_is_fallback=spool is None,
             spool_problem=problem,
         )
-        self._line_bytes_max = producer.max_request_size - len(self._config.key)
-        if spool is None or spool is False:
-            self._line_bytes_max = min(self._line_bytes_max, self._config.memory_bytes // 2)
+        has_spool = spool is not None and spool is not False
+        space_bytes = max(self._config.memory_bytes, self._config.spool_bytes if has_spool else 0)
+        self._line_bytes_max = min(WHOLE_LINE_BYTES_MAX, space_bytes // 2)
         self._flush_timeout = in_unit("flush_timeout", flush_timeout, SECONDS, whole=False)
         self._timed_out_at_s = float("-inf")
         # By process id, because uWSGI forks without calling ``on_fork``. ``setdefault`` decides

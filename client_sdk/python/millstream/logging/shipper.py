@@ -15,7 +15,7 @@ from millstream._client.clock import Real
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._errors import MillstreamError, UnavailableError, UnsupportedError
 from millstream._threads import BackgroundThread, SimpleQueue
-from millstream.logging.delivery import BLOCK_S, Delivery, SplitLines
+from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
@@ -47,8 +47,6 @@ class ShipperConfig:
     spool_is_fallback: bool = False
     #: Why there is no spool, if the program has not turned it off.
     spool_problem: str = ""
-    #: Without this, a line that is too large for a record is shortened.
-    split: SplitLines | None = None
 
     def new_spool(self, problems: ProblemReporter) -> Spool | None:
         """Return a new writer and reader of the spool, or None if no spool is configured."""
@@ -92,9 +90,7 @@ class Shipper:
         self._problems = problems or ProblemReporter()
         self._spool = config.new_spool(self._problems)
         self._queue = LineQueue(config.memory_bytes, self._spool)
-        self._delivery = Delivery(
-            config.destination.topic, config.producer_options, self._problems, config.split
-        )
+        self._delivery = Delivery(config.destination.topic, config.producer_options, self._problems)
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._stops: SimpleQueue[None] = SimpleQueue()
         self._flushes: list[_Flush] = []

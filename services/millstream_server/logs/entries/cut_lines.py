@@ -16,10 +16,10 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from millstream.logging.cut_points import VALUE_LENGTH_MAX
+from millstream.logging.pieces import WHOLE_LINE_BYTES_MAX, piece_length
 from millstream_server.logs.entries.containers import UnwrappedLine
 from millstream_server.logs.entries.encodings import ends_with_invalid_byte, restore_invalid_bytes
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import WHOLE_LINE_BYTES_MAX, piece_length
 
 # The parts of a line are held while the source advances by up to this much.
 _HELD_BYTES_MAX = WHOLE_LINE_BYTES_MAX

@@ -5,14 +5,10 @@ from itertools import accumulate, repeat
 from operator import add
 from typing import NamedTuple
 
+from millstream.logging.pieces import WHOLE_LINE_BYTES_MAX, piece_length, split_point
+from millstream.logging.split_ids import SPLIT_HEADER_BYTES
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of, suggests_code_page
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import (
-    SPLIT_HEADER_BYTES,
-    WHOLE_LINE_BYTES_MAX,
-    piece_length,
-    split_point,
-)
 
 _DETECTION_BYTES = 64
 # Concatenated files have byte-order marks inside, and a truncated file may start with zeros.

@@ -1,7 +1,6 @@
-"""Lets a line of JSON keep its time, although it is stored in pieces.
+"""Lets a line of JSON keep its time, although it is too long to hold.
 
-No piece is valid JSON, so a line is read as a whole before it is split. If it is too long to hold,
-only its first members can supply the time.
+No part of such a line is valid JSON, so only its first members can supply the time.
 """
 
 import re

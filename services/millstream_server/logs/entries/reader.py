@@ -30,6 +30,7 @@ from itertools import accumulate, islice, repeat
 from operator import add, and_, attrgetter, le, not_
 from typing import NamedTuple
 
+from millstream.logging.pieces import split_line
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.entries.containers import (
     Headers,
@@ -67,7 +68,6 @@ from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.time_conventions import TimeConventions
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.entries.unwrapped_lines import UnwrappedLines
-from millstream_server.logs.fields.split_lines import pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
 ENTRY_BYTES_MAX = 1024 * 1024 - 8192
@@ -653,7 +653,8 @@ class EntryReader:
         self._last_split_ms = time_ms
         headers = (*headers, (SPLIT_HEADER, split_id.encode()))
         limit = max(self._bytes_max - headers_bytes(headers), self._bytes_max // 2)
-        pieces = [TextEntry(piece, time_ms, headers) for piece in pieces_of(value, limit)]
+        values = split_line(value, limit, split_id)
+        pieces = [TextEntry(piece, time_ms, headers) for piece in values]
         self._splits += len(pieces) - 1
         return pieces
 

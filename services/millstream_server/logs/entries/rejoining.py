@@ -3,8 +3,9 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
+from millstream.logging.pieces import whole_line
+from millstream.logging.split_ids import split_ids_in
 from millstream_server.logs.entries.reader import TextEntry
-from millstream_server.logs.fields.split_lines import split_ids_in
 
 
 def with_whole_lines(entries: Iterable[TextEntry]) -> Iterator[list[TextEntry] | TextEntry]:
@@ -27,5 +28,5 @@ def with_whole_lines(entries: Iterable[TextEntry]) -> Iterator[list[TextEntry] |
             yield run
         else:
             own = pieces[run]
-            value = b"".join(piece.value for piece in own)
+            value = whole_line((piece.value for piece in own), [run])
             yield own[0]._replace(value=value)

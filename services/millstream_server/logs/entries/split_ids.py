@@ -2,7 +2,7 @@
 
 from hashlib import blake2b
 
-from millstream_server.logs.fields.split_lines import new_split_id, unchecked_split_id
+from millstream.logging.split_ids import new_split_id, unchecked_split_id
 
 
 class SplitIds:

@@ -11,14 +11,25 @@ that all of them retry. An error is therefore reported as permanent only if it i
 permanent. Every other error becomes UNAVAILABLE.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from itertools import chain
 from operator import add
 from typing import Protocol, Self, cast
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from millstream.logging.pieces import split_line
+from millstream.logging.split_ids import (
+    SPLIT_HEADER_BYTES,
+    kept_split_id,
+    new_split_id,
+    split_ids_in,
+    unchecked_split_id,
+)
+from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_config import (
@@ -66,6 +77,8 @@ _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
 # A larger batch is not shared. Building it is charged to no client, so it must be quick.
 _SHARED_BYTES_MAX = 64 * 1024
+#: If the headers leave less space than this in a record, a long line is rejected instead of split.
+PIECE_BYTES_MIN = 256
 # The most that the columns of numbers add to a record and to a header in a batch.
 _RECORD_FRAMING_BYTES = 20
 _HEADER_FRAMING_BYTES = 12
@@ -320,6 +333,43 @@ class LineWriter:
             if not has_space:
                 await self._flush()
             self._extend(target, lines, timestamps_ms, headers, size)
+
+    async def add_or_split(
+        self, target: LineTarget, lines: Sequence[bytes], timestamps_ms: Sequence[int | None]
+    ) -> None:
+        """Like ``add_all``, but store each line that exceeds the topic's limit in pieces."""
+        bytes_max = target.line_bytes_max
+        begin = 0
+        if max(map(len, lines), default=0) > bytes_max >= PIECE_BYTES_MIN + SPLIT_HEADER_BYTES:
+            for index, line in enumerate(lines):
+                if len(line) > bytes_max:
+                    await self.add_all(target, lines[begin:index], timestamps_ms[begin:index])
+                    headers = [
+                        *target.source.headers.decoded(),
+                        (SPLIT_HEADER, new_split_id().encode()),
+                    ]
+                    whole = WholeLine(target.source.key, line, headers)
+                    await self.add_in_pieces(target, whole, timestamps_ms[index])
+                    begin = index + 1
+        await self.add_all(target, lines[begin:], timestamps_ms[begin:])
+
+    async def add_in_pieces(
+        self, target: LineTarget, line: WholeLine, timestamp_ms: int | None
+    ) -> int:
+        """Apply the topic's policies to a long line whose headers have a split id, and then split
+        it. Returns the number of pieces, or 1 if the line is removed or rejected."""
+        split_id = split_ids_in(line.headers)[-1]
+        split_id = kept_split_id(split_id) if target.has_policies else unchecked_split_id(split_id)
+        masked = await self.apply_policies(target, line) if target.has_policies else line
+        if masked is None:
+            return 1
+        headers = {**dict(masked.headers), SPLIT_HEADER: split_id.encode()}
+        target = replace(target, source=LineSource.of(target.source.topic, masked.key, headers))
+        bytes_max = max(PIECE_BYTES_MIN, target.line_bytes_max)
+        pieces = await asyncio.to_thread(split_line, masked.value, bytes_max, split_id)
+        async with self.checked_pieces() if target.has_policies else nullcontext():
+            await self.add_all(target, pieces, [timestamp_ms] * len(pieces))
+        return len(pieces)
 
     def reject(self, count: int, error: ServiceError) -> None:
         """Count lines that can never be stored."""

@@ -23,10 +23,10 @@ from typing import NamedTuple
 import numpy as np
 
 from millstream.logging.shortening import MARK
+from millstream.logging.split_ids import split_ids_in
 from millstream.record.dead_letters import ORIGIN_HEADERS
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.logs.masking.rule import COMPACTED_KEY_PART
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.policies.rewriting.messages import (

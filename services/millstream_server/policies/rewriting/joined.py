@@ -6,14 +6,16 @@ for the whole line, and the other rows are empty. A masked line is split again i
 because a batch cannot gain offsets.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import groupby
 
 import numpy as np
 
+from millstream.logging.pieces import pieces_of, split_line, whole_line
+from millstream.logging.split_ids import split_ids_in
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.columns.cells import Booleans
-from millstream_server.logs.fields.split_lines import pieces_of, split_ids_in
 from millstream_server.policies.rewriting.decisions import DecidedRows
 from millstream_server.policies.rewriting.records.listed import ListedRecords, records_in
 from millstream_server.sealing.rows.decoding import DecodedBatch
@@ -41,6 +43,7 @@ class JoinedLines:
         self._pieces = {rows: [records.masked(row).value or b"" for row in rows] for rows in lines}
         # The row that stands for each line. A line has none if all its pieces are removed.
         self._heads: dict[range, int] = {}
+        self._ids = {rows: split_ids_in(records.masked(rows[0]).text_headers()) for rows in lines}
 
     def join(self, is_kept: Booleans) -> None:
         """Move the text of each line into its first kept row. This includes the removed pieces,
@@ -49,7 +52,7 @@ class JoinedLines:
             if kept := [row for row in rows if is_kept[row]]:
                 head = self._heads[rows] = kept[0]
                 for row in kept:
-                    value = b"".join(pieces) if row == head else b""
+                    value = whole_line(pieces, self._ids[rows]) if row == head else b""
                     self._records.replace(row, self._records.masked(row)._replace(value=value))
 
     def split_again(self, decided: DecidedRows) -> Booleans:
@@ -59,8 +62,7 @@ class JoinedLines:
         for rows, head in self._heads.items():
             masked = self._records.masked(head)
             pieces = self._pieces[rows]
-            changed, text = _changed_part(masked.value or b"", pieces)
-            new_pieces = _like_pieces(text, pieces[changed])
+            changed, new_pieces = _replacement(masked.value or b"", pieces, self._ids[rows])
             values = [*pieces[: changed.start], *new_pieces]
             values += [b""] * (changed.stop - len(values)) + pieces[changed.stop :]
             for row, value in zip(rows, values, strict=True):
@@ -91,6 +93,19 @@ def _extend_decision(decided: DecidedRows, rows: range, head: int, changed: rang
                 is_counted[rows] = False
 
 
+def _replacement(line: bytes, pieces: list[bytes], ids: list[str]) -> tuple[slice, list[bytes]]:
+    """Return the pieces that differ in a masked line, and the pieces that replace them."""
+    sent = whole_line(pieces, ids)
+    if sent == b"".join(pieces):
+        changed, text = _changed_part(line, pieces)
+        return changed, _like_pieces(partial(pieces_of, text), len(text), pieces[changed])
+    if line == sent:
+        return slice(0, 0), []
+    # A mask may move the cuts of shortened JSON, so every piece is replaced.
+    split = partial(split_line, line, split_id=ids[-1])
+    return slice(0, len(pieces)), _like_pieces(split, len(line), pieces)
+
+
 def _changed_part(line: bytes, pieces: list[bytes]) -> tuple[slice, bytes]:
     """Return the pieces between a masked line's unchanged ends, and the text that replaces them.
     The slice has at least one piece."""
@@ -105,9 +120,11 @@ def _changed_part(line: bytes, pieces: list[bytes]) -> tuple[slice, bytes]:
     return slice(first, stop), line[start:end]
 
 
-def _like_pieces(line: bytes, pieces: list[bytes]) -> list[bytes]:
+def _like_pieces(
+    split: Callable[[int], Iterable[bytes]], line_bytes: int, pieces: list[bytes]
+) -> list[bytes]:
     """Split a line into no more pieces than before, which are larger only if they must be."""
-    bytes_max = max(1, *map(len, pieces), len(line) // len(pieces))
-    while len(result := list(pieces_of(line, bytes_max))) > len(pieces):
+    bytes_max = max(1, *map(len, pieces), line_bytes // len(pieces))
+    while len(result := list(split(bytes_max))) > len(pieces):
         bytes_max += 1 + bytes_max // 16
     return result

@@ -20,6 +20,8 @@ from enum import IntEnum
 from functools import cached_property
 from typing import NamedTuple
 
+from millstream.logging.pieces import whole_line
+from millstream.logging.split_ids import split_ids_in
 from millstream.record.reserved_headers import RESERVED_HEADERS
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.fields.extraction.names import TOPIC
@@ -119,7 +121,8 @@ class ErasureQuery:
         self, topic: str, pieces: Sequence[LineContent], parsers: ParserSet = NO_PARSERS
     ) -> bytes:
         """Return the narrowest reach with which each term matches consecutive pieces of a line."""
-        joined = pieces[0]._replace(value=b"".join(piece.value or b"" for piece in pieces))
+        values = (piece.value or b"" for piece in pieces)
+        joined = pieces[0]._replace(value=whole_line(values, split_ids_in(pieces[0].headers)))
         whole = _Readings(ParsedLine(topic, *joined, parsers))
         reaches = [whole.reach(leaf) for leaf in self._leaves]
         # A term such as user==="" matches a piece only because another piece has the field.

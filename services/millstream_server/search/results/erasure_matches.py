@@ -3,9 +3,9 @@
 An erasure scans each partition on its leader, so `erasure/broker` merges these results.
 """
 
+from millstream.logging.split_ids import split_ids_in
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.fields.extraction.parsed_line import DecodedLine, ParsedLine
-from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.schemas.decoding.records import decode_record
 from millstream_server.schemas.decoding.resolving import Resolver
 from millstream_server.search.language.erasure_query import ErasureQuery

@@ -1,7 +1,7 @@
 """Lists the pieces of split lines for an erasure, and tries its query on whole lines. No I/O."""
 
+from millstream.logging.split_ids import split_ids_in
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.search.scan.collectors import LineCollector

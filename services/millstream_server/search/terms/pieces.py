@@ -11,11 +11,11 @@ import re
 from collections.abc import Iterator
 from functools import partial
 
+from millstream.logging.split_ids import split_ids_in
 from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.derived_fields.fields import DerivedField
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.spelling.requirements import Requirements
-from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.search.terms.field_term import FieldTerm
 from millstream_server.search.terms.operators import has_result
 from millstream_server.search.terms.secrets import HasSecret

@@ -10,10 +10,10 @@ import os
 
 from msgspec.structs import replace
 
+from millstream.logging.split_ids import new_split_id
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
-from millstream_server.logs.fields.split_lines import new_split_id
 from millstream_server.shipper.delivery.advice import encoding_advice, time_advice
 from millstream_server.shipper.delivery.sender import entry_space
 from millstream_server.shipper.files.content import (

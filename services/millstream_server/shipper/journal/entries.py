@@ -84,7 +84,7 @@ def cursor_in(printed: bytes) -> Cursor:
 
 
 def labels_of(entry: JournalEntry, split_id: str) -> dict[str, bytes]:
-    """Return the headers for an entry that is split, because the JSON of a piece is incomplete."""
+    """Return the headers for an entry that is split, because its later pieces lack these fields."""
     line = ParsedLine("", None, entry.line(), ())
     texts = {name: cached_field(name).read(line).main_text for name in ("service", "host")}
     texts["level"] = shown_level(LEVEL.read(line))

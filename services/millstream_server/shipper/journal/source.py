@@ -7,6 +7,7 @@ as a piece of a split line, and then in case a stack trace continues.
 
 from collections import deque
 
+from millstream.logging.pieces import split_line
 from millstream.shared.wording import counted
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.logs.entries.containers import Headers
@@ -14,7 +15,6 @@ from millstream_server.logs.entries.encodings import UTF_8
 from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.entries.source_parsers import ParserSource
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import pieces_of
 from millstream_server.shipper.delivery.sender import entry_space
 from millstream_server.shipper.files.context import ShipContext
 from millstream_server.shipper.files.store import PositionStore
@@ -248,8 +248,12 @@ class JournalSource:
                 "journal entries that exceed the topic's max.message.bytes "
                 f"({sink.record_bytes_max}) are split into several records"
             )
-        headers = tuple((dict(self._headers) | labels_of(entry, split_id)).items())
-        pieces = pieces_of(line, entry_space(sink, self._key, headers))
+        labels = labels_of(entry, split_id)
+        headers = tuple((dict(self._headers) | labels).items())
+        pieces = split_line(line, entry_space(sink, self._key, headers), split_id)
+        if not line.startswith(pieces[0]) and labels.pop("level", None):
+            # Shortened JSON states its level, and its removed text must not count as more errors.
+            headers = tuple((dict(self._headers) | labels).items())
         self._send([TextEntry(piece, entry.time_ms, ()) for piece in pieces], headers)
 
     def _send(self, entries: list[TextEntry], headers: Headers | None = None) -> None:

@@ -5,7 +5,6 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields
-from functools import partial
 from itertools import repeat
 from operator import attrgetter
 from time import monotonic, sleep
@@ -16,6 +15,7 @@ from millstream.logging.destination import Destination
 from millstream.logging.line import Headers, lines_of
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shipper import Shipper, ShipperConfig
+from millstream.logging.split_ids import split_ids_in
 from millstream.shared.wording import counted
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import ServiceError
@@ -24,9 +24,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.logs.entries.rejoining import with_whole_lines
-from millstream_server.logs.fields.split_lines import split_ids_in
 from millstream_server.shipper.delivery.options import ShipOptions
-from millstream_server.shipper.pipes.long_lines import split_long_lines
 from millstream_server.shipper.pipes.run_marker import RunMarker
 from millstream_server.shipper.pipes.stop_signals import StopSignals
 
@@ -234,5 +232,4 @@ def _shipper_config(
         memory_bytes=_MEMORY_BYTES,
         spool=options.state_folder / "spool",
         spool_bytes=spool_bytes,
-        split=partial(split_long_lines, options.topic),
     )

@@ -40,8 +40,8 @@ def test_shortening_keeps_a_secret_whole_or_leaves_it_out(secret, is_json):
     line = json.dumps({"message": text}) if is_json else text
     kept_counts = set()
     for half in range(len(filler) - 30, len(filler) + len(secret.text) + 60, secret.step):
-        # A string in JSON first gets half of the limit.
-        short = shorten(line.encode(), half * (4 if is_json else 2)).decode()
+        # The syntax of the JSON, and the space for the longest mark, take a part of the limit.
+        short = shorten(line.encode(), 2 * half + (24 if is_json else 0)).decode()
         short = json.loads(short)["message"] if is_json else short
         kept_counts.add(short.count(secret.text))
         assert secret.sign not in short.replace(secret.text, "")

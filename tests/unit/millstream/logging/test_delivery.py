@@ -1,15 +1,14 @@
 """``Delivery`` sends lines in runs, and singles out those that cannot be delivered."""
 
 from collections import defaultdict
-from functools import partial
 from operator import attrgetter
 
 from millstream import search
+from millstream.logging import long_lines
 from millstream.logging.delivery import Delivery
 from millstream.logging.line import Line
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.testing import Cluster
-from millstream_server.shipper.pipes import long_lines
 from tests.fakes.broker import FakeCluster
 from tests.waiting import wait_until
 
@@ -30,8 +29,8 @@ def test_invalid_and_oversized_lines_neither_duplicate_nor_reorder_the_others():
             wait_until(lambda: settled.append(delivery.advance()) or not delivery.is_busy, "all")
         finally:
             delivery.close()
-        numbers = [int(value.partition(b"x")[0]) for value in cluster.values("logs")]
-    assert numbers == [number for number in range(100) if number not in (20, 80)]
+        stored = b"".join(cluster.values("logs"))
+    assert stored == b"".join(line.value for line in lines if line.timestamp_ms > 0)
     assert (sum(settled), delivery.rejected) == (100, 2)
 
 
@@ -40,8 +39,7 @@ def test_lines_are_split_again_if_the_limit_is_lower_than_the_producer_knew(monk
     values = [b"first", b"word " * 4_000, b"between", b"tea " * 1_000, b"last"]
     with Cluster(message_max_bytes=2_000) as cluster:
         options = {"bootstrap_servers": cluster.bootstrap_servers}
-        split = partial(long_lines.split_long_lines, "logs")
-        delivery = Delivery("logs", options, ProblemReporter(lambda text: None), split)
+        delivery = Delivery("logs", options, ProblemReporter(lambda text: None))
         delivery.start()
         delivery.begin([Line(value, b"web-1", 1) for value in values])
         settled = []

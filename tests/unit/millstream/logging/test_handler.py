@@ -14,9 +14,10 @@ from typing import Any
 import pytest
 import structlog
 
-from millstream import Admin, Consumer, InvalidConfigError, NewTopic
+from millstream import Admin, Consumer, InvalidConfigError, NewTopic, search
 from millstream.logging import JsonFormatter, MillstreamHandler
 from millstream.testing import Cluster
+from tests.fakes.split_lines import whole_lines
 
 pytestmark = pytest.mark.slow
 
@@ -239,16 +240,17 @@ def test_an_outage_with_its_cause_and_the_recovery_are_reported_once(cluster, lo
 
 
 @pytest.mark.parametrize("topic_limit", [1_048_576, 2_000])
-def test_a_line_that_is_too_large_for_the_producer_or_the_topic_is_shortened(
-    cluster, logger, topic_limit
-):
+def test_a_line_that_is_too_large_to_hold_is_shortened(cluster, logger, topic_limit):
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         admin.create_topics([NewTopic("logs", configs={"max.message.bytes": str(topic_limit)})])
-    logger.addHandler(MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
+    handler = MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers, flush_timeout=60)
+    logger.addHandler(handler)
     logger.info("small")
     logger.error("huge", extra={"body": "x" * 20_000_000})
     logger.info("small")
-    huge, *others = sorted(_read(cluster, 3), key=lambda line: line["message"])
+    handler.flush()
+    lines = whole_lines(search("logs", "", bootstrap_servers=cluster.bootstrap_servers))
+    huge, *others = sorted(map(json.loads, lines), key=lambda line: line["message"])
     assert [line["message"] for line in (huge, *others)] == ["huge", "small", "small"]
     assert "x[...shortened...]x" in huge["body"]
 

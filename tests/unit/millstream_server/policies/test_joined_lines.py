@@ -1,7 +1,10 @@
 """The leader masks the pieces of a line in a batch together, and drops them one by one."""
 
+import json
+
 import pytest
 
+from millstream.logging.pieces import split_line, whole_line
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.policies.rewriting.messages import PolicyRule
 from tests.fakes.kafka_batches import NOW_MS
@@ -30,6 +33,17 @@ def test_a_masked_line_keeps_its_offsets_and_leaves_other_lines_as_they_were_spl
     assert identity(result.batches[0]) == identity(batch)
     assert [count.line_count for count in result.counts] == [1]
     assert unchanged.batches is None
+
+
+@pytest.mark.parametrize("rule", [EMAIL, SESSION], ids=["longer", "unchanged"])
+def test_shortened_json_stays_valid_when_its_removed_text_is_masked(rule):
+    line = json.dumps({"to": "a@b.org " * 500, "level": "error"}).encode()
+    pieces = split_line(line, 1_000, "1" * 16)
+    [result] = results_of([rule], [batch_of(*((piece, FIRST) for piece in pieces))])
+    values = values_of(result) if result.batches else pieces
+    assert json.loads(values[0])["level"] == "error"
+    masked = line.replace(b"a@b.org", b"MASKED-pii") if rule is EMAIL else line
+    assert whole_line(values, ["1" * 16]) == masked
 
 
 def test_a_line_that_a_mask_makes_longer_needs_no_further_record():

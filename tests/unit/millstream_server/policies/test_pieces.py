@@ -4,10 +4,11 @@ import json
 
 import pytest
 
+from millstream.logging.pieces import pieces_of
+from millstream.logging.split_ids import KEPT_ID_PREFIX
 from millstream_server.logs.entries.reader import EntryReader
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
-from millstream_server.logs.fields.split_lines import KEPT_ID_PREFIX, pieces_of
 from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.search.language.parser import parse_query
 from tests.unit.millstream_server.policies.test_conditions import effects, unaffected

@@ -3,6 +3,8 @@
 import re
 from collections.abc import Iterator
 
+from millstream.logging.pieces import pieces_of, split_line
+from millstream.logging.split_ids import new_split_id
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.loki.streams import (
@@ -13,7 +15,6 @@ from millstream_server.logs.fields.loki.streams import (
     stream_label,
 )
 from millstream_server.logs.fields.own_values.levels import LEVEL
-from millstream_server.logs.fields.split_lines import new_split_id, pieces_of
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.logs.formats.headers import Headers
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
@@ -73,7 +74,7 @@ def pieces_of_entry(
         return EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, metadata))
 
     headers = headers_with(entry.metadata)
-    lines = [entry.line]
+    moved_pairs = []
     kept = [(SPLIT_HEADER, split_id)]
     level = _level_of(topic, headers, entry.line)
     if level != UNKNOWN_LEVEL:
@@ -90,10 +91,18 @@ def pieces_of_entry(
             kept.append((name, value))
             free_bytes -= size
         else:
-            lines.append(text)
+            moved_pairs.append(text)
     headers = headers_with(tuple(kept))
-    for line in lines:
-        for piece in pieces_of(line, bytes_max - headers.size_bytes):
+    space_bytes = bytes_max - headers.size_bytes
+    pieces = split_line(entry.line, space_bytes, split_id)
+    if level != UNKNOWN_LEVEL and not entry.line.startswith(pieces[0]):
+        # Shortened JSON states its level, and its removed text must not count as further errors.
+        kept.remove((DETECTED_LEVEL, level))
+        headers = headers_with(tuple(kept))
+    for piece in pieces:
+        yield headers, piece
+    for text in moved_pairs:
+        for piece in pieces_of(text, space_bytes):
             yield headers, piece
 
 
@@ -102,7 +111,7 @@ def _decoded(headers: Headers) -> Pairs:
 
 
 def _level_of(topic: str, headers: EncodedHeaders, line: bytes) -> str:
-    """Return a line's ``detected_level``, which the text of its pieces no longer states."""
+    """Return a line's ``detected_level``, which the pieces of plain text no longer state."""
     text = line[:_END_BYTES]
     if text.startswith(b"{") and (member := _LEVEL_MEMBER.search(text + line[-_END_BYTES:])):
         text = b"{%s}" % member[0]

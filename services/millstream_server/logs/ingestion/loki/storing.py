@@ -5,11 +5,11 @@ from functools import lru_cache, partial
 from itertools import groupby, islice, repeat
 from operator import add, floordiv, mod
 
+from millstream.logging.split_ids import kept_split_id, new_split_id
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.fields.loki.streams import PushedStream
-from millstream_server.logs.fields.split_lines import kept_split_id, new_split_id
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
 from millstream_server.logs.ingestion.loki.decoding import decode, decode_export, decode_if_quick

@@ -235,7 +235,7 @@ class _RunningExport(Struct):
             if self._signal is TRACES and max(map(len, lines), default=0) > target.line_bytes_max:
                 await self._add_with_large_spans(target, lines, timestamps_ms)
             else:
-                await writer.add_all(target, lines, timestamps_ms)
+                await writer.add_or_split(target, lines, timestamps_ms)
 
     async def _add_with_large_spans(
         self, target: LineTarget, lines: list[bytes], timestamps_ms: list[int | None]

@@ -37,9 +37,11 @@ def joined(
     result = list(map(b"".join, zip(*columns, strict=True)))
     limits = [scope.line_bytes_max for scope in scopes]
     if core and max(map(len, result)) > min(limits):
-        is_too_large = list(map(gt, map(len, result), repeated(limits, counts)))
+        line_limits = list(repeated(limits, counts))
+        is_too_large = list(map(gt, map(len, result), line_limits))
         for index in compress(count(), is_too_large):
-            result[index] = b"".join(column[index] for column in columns if column is not core)
+            if len(result[index]) - len(core[index]) <= line_limits[index]:
+                result[index] = b"".join(column[index] for column in columns if column is not core)
     return result
 
 

@@ -7,11 +7,13 @@ first, because a mask may not recognize a part of a secret.
 """
 
 from collections import deque
+from itertools import islice
 from typing import Any
 
 import msgspec
 
-from millstream.logging.shortening import MARK, shorten_value, without_middle
+from millstream.logging.shortening import DEPTH_MAX, MARK, without_middle
+from millstream.logging.strict_json import unused_name
 from millstream_server.logs.fields.stack_traces.exceptions import exceptions_in
 from millstream_server.logs.ingestion.otlp.core_fields import json_text
 
@@ -66,7 +68,9 @@ def shortened_span(line: bytes, bytes_max: int) -> bytes:
             _count_dropped(short, name, short.pop(name))
             line = json_text(short)
     if len(line) > bytes_max and isinstance(exception, str):  # The span matters more.
-        line = json_text(short | {"exception": shorten_value(exception, _CHARACTERS_MIN // 4, 1)})
+        line = json_text(
+            short | {"exception": _shortened_value(exception, _CHARACTERS_MIN // 4, 1)}
+        )
     return line
 
 
@@ -81,7 +85,7 @@ def _remove_copies(exception: str, span: dict[str, Any]) -> None:
 
 
 def _text_length(value: Any, characters: int) -> int:
-    """Estimate the length of the strings in a value after ``shorten_value``."""
+    """Estimate the length of the strings in a value after ``_shortened_value``."""
     if isinstance(value, dict):
         value = list(value.values())
     if isinstance(value, list):
@@ -97,11 +101,33 @@ def _with_limit(span: dict[str, Any], characters: int) -> dict[str, Any]:
     for name, value in span.items():
         if name in _DROPPED_COUNTS and isinstance(value, list):
             kept = value[:half] + value[half:][-half:]
-            short[name] = [shorten_value(member, characters, 1) for member in kept]
+            short[name] = [_shortened_value(member, characters, 1) for member in kept]
             _count_dropped(short, name, value[half:-half])
         elif name != "exception" and name not in _DROPPED_COUNTS.values():
-            short[name] = shorten_value(value, characters, 1)
+            short[name] = _shortened_value(value, characters, 1)
     return short
+
+
+def _shortened_value(value: Any, characters: int, depth: int) -> Any:
+    """Limit the strings of a JSON value to ``characters``, and its containers in proportion."""
+    if isinstance(value, str):
+        half = (characters - len(MARK)) // 2
+        return value if len(value) <= characters else without_middle(value, half)
+    if not isinstance(value, dict | list):
+        return value
+    if depth >= DEPTH_MAX:
+        return MARK
+    items_max = characters // _CHARACTERS_PER_MEMBER
+    if isinstance(value, list):
+        items = [_shortened_value(item, characters, depth + 1) for item in islice(value, items_max)]
+        return [*items, MARK] if len(value) > items_max else items
+    kept: dict[str, Any] = {}
+    for name, item in islice(value.items(), items_max):
+        short_name = unused_name(_shortened_value(name, characters, depth), kept)
+        kept[short_name] = _shortened_value(item, characters, depth + 1)
+    if len(kept) < len(value):
+        kept[MARK] = f"{len(value) - len(kept)} more fields"
+    return kept
 
 
 def _count_dropped(span: dict[str, Any], name: str, dropped: object) -> None:

@@ -47,7 +47,7 @@ class LineScope(Struct):
 
     origin: ResourceFields
     fields: ScopeFields
-    #: A line that would be larger omits the core fields that only repeat attributes.
+    #: A line omits the core fields, which only repeat attributes, if that avoids a split.
     line_bytes_max: int
 
 
@@ -76,7 +76,8 @@ def line_of(plain: PlainRecord, scope: LineScope) -> bytes:
         b"}",
     ]
     line = b"".join([*before, core, *after])
-    return line if len(line) <= scope.line_bytes_max else b"".join(before + after)
+    fits_without_core = len(line) - len(core) <= scope.line_bytes_max < len(line)
+    return b"".join(before + after) if fits_without_core else line
 
 
 def time_field(template: bytes, time_ns: int) -> bytes:

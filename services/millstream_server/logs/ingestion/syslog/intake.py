@@ -172,7 +172,7 @@ class SyslogIntake:
                 bounds = target.settings.timestamp_bounds
                 if bounds is not None:
                     times = _within(bounds, times, self.now_ms())
-                await writer.add_all(target, values, times)
+                await writer.add_or_split(target, values, times)
             await writer.finish()
         self.reports.stored.inc(len(batch) - writer.rejected)
         error = writer.first_error

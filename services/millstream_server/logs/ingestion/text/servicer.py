@@ -2,10 +2,8 @@
 
 from datetime import tzinfo
 
-from msgspec.structs import replace
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
@@ -13,7 +11,6 @@ from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, TextEntry
 from millstream_server.logs.entries.rejoining import with_whole_lines
 from millstream_server.logs.entries.source_parsers import ParserSource
-from millstream_server.logs.fields.split_lines import kept_split_id, pieces_of, split_ids_in
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.shared_batches import SharedBatches
@@ -21,7 +18,13 @@ from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
 from millstream_server.logs.ingestion.text.slices import entries_by_slice
 from millstream_server.logs.ingestion.whole_lines import WholeLine
-from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
+from millstream_server.logs.ingestion.writer import (
+    PIECE_BYTES_MIN,
+    LineSource,
+    LineStore,
+    LineTarget,
+    LineWriter,
+)
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
@@ -33,8 +36,6 @@ _GROUP_ENTRIES = 256
 _GROUP_SLICES = 32
 # A larger or compressed body, and a JSON array, is checked on a thread.
 _ON_LOOP_BYTES_MAX = 256 * 1024
-# If the headers leave less space than this in a record, long entries are rejected instead of split.
-_ENTRY_BYTES_MIN = 256
 
 
 class UploadServicer:
@@ -95,7 +96,7 @@ class _RunningUpload:
         target = await writer.target(self._source(()))
         if isinstance(target, ServiceError):
             raise target
-        entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
+        entry_bytes_max = min(ENTRY_BYTES_MAX, max(PIECE_BYTES_MIN, target.line_bytes_max))
         source = ParserSource(lambda: parsers, tuple(self._headers.items()))
         reader = EntryReader(zone, entry_bytes_max, parsers=source)
         add = self._add_with_policies if target.has_policies else self._add
@@ -126,26 +127,8 @@ class _RunningUpload:
             if isinstance(run, list):
                 count += await self._add(target, run)
             else:
-                count += await self._add_masked_pieces(target, run)
-        return count
-
-    async def _add_masked_pieces(self, target: LineTarget, entry: TextEntry) -> int:
-        headers = self._source(entry.headers).headers.decoded()
-        masked = await self._writer.apply_policies(
-            target, WholeLine(self._key, entry.value, headers)
-        )
-        if masked is None:
-            return 1
-        kept_id = kept_split_id(split_ids_in(entry.headers)[-1]).encode()
-        source = LineSource.of(
-            self._topic, masked.key, {**dict(masked.headers), SPLIT_HEADER: kept_id}
-        )
-        target = replace(target, source=source)
-        count = 0
-        async with self._writer.checked_pieces():
-            for piece in pieces_of(masked.value, max(_ENTRY_BYTES_MIN, target.line_bytes_max)):
-                await self._writer.add_all(target, [piece], [entry.timestamp_ms])
-                count += 1
+                line = WholeLine(self._key, run.value, self._source(run.headers).headers.decoded())
+                count += await self._writer.add_in_pieces(target, line, run.timestamp_ms)
         return count
 
     async def _add(self, target: LineTarget, entries: list[TextEntry]) -> int:

@@ -2,9 +2,10 @@
 
 import pytest
 
+from millstream.logging.pieces import pieces_of
+from millstream.logging.split_ids import SPLIT_HEADER_BYTES
 from millstream_server.logs.entries import cut_lines
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader
-from millstream_server.logs.fields.split_lines import SPLIT_HEADER_BYTES, pieces_of
 from tests.fakes.planted_secrets import FILLERS, SECRETS
 
 BEARER, _, _, QUOTED, *_ = SECRETS

@@ -7,9 +7,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from millstream.logging.pieces import WHOLE_LINE_BYTES_MAX
 from millstream_server.logs.entries import cut_lines
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.fields.split_lines import WHOLE_LINE_BYTES_MAX
 from tests.fakes.stack_traces import FAILURES
 
 NOW = "2026-01-10T00:00:00Z"

@@ -321,11 +321,11 @@ async def test_an_export_of_many_pieces_keeps_its_order_and_its_resources(
     start_broker, receiver_id
 ):
     brokers = {node_id: await start_broker(node_id=node_id) for node_id in (1, 2)}
-    await brokers[1].lead(TOPIC, max_message_bytes="2000")
+    await brokers[1].lead(TOPIC, message_timestamp_before_max_ms="3600000")
     request, expected = b"", []
     for name, count in (("shop", 6_000), ("cart", 3), ("mail", 2_000)):
         records = [line(str(number)) for number in range(count)]
-        records[2:2] = line("x" * 3_000), line("truncated")[:-2]
+        records[2:2] = line("old", time_unix_nano=10**18), line("truncated")[:-2]
         request += logs(*records, resource=service(name))
         expected += [
             (name.encode(), name.encode(), {"message": str(number), "service": name})

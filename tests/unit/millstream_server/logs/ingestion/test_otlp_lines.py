@@ -199,7 +199,8 @@ def expected_line(resource, scope, record, bytes_max):
         scope_attributes=as_dict(scope.attributes),
     )
     line = dumps(before | core | exception_of(attributes) | after).encode()
-    return line if len(line) <= bytes_max else dumps(before | after).encode()
+    without_core = dumps(before | after).encode()
+    return without_core if len(without_core) <= bytes_max < len(line) else line
 
 
 def expected_timestamp_ms(record):
@@ -228,6 +229,9 @@ class CollectingWriter:
     async def submit_to_worker(self, task):
         self.tasks += 1
         return worker.run_task(task)
+
+    async def add_or_split(self, target, lines, timestamps_ms):
+        await self.add_all(target, lines, timestamps_ms)
 
     async def add_all(self, target, lines, timestamps_ms):
         self.stored += zip(lines, timestamps_ms, strict=True)

@@ -1,4 +1,4 @@
-"""Splits the long lines of a pipe just before they are sent.
+"""Splits long lines just before they are sent.
 
 The spool holds each line whole, so that all its pieces reach the leader in one batch, and because
 the topic's limit is unknown while the cluster is unavailable.
@@ -6,13 +6,12 @@ the topic's limit is unknown while the cluster is unavailable.
 
 from operator import attrgetter
 
-from millstream import Producer
+from millstream._producer.sync_producer import Producer
 from millstream.logging.line import Line
+from millstream.logging.pieces import split_line
+from millstream.logging.split_ids import new_split_id, split_ids_in, unchecked_split_id
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream.shared.tooling.producers import record_bytes_max, topic_configs
-from millstream_server.logs.entries.containers import headers_bytes
-from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.fields.split_lines import pieces_of, split_ids_in
 
 _METADATA_WAIT_MS = 1000
 
@@ -33,11 +32,13 @@ def _records_of(line: Line, bytes_max: int) -> list[Line]:
     if len(line.value) <= _space(line, bytes_max):
         return [line]
     if not split_ids_in(line.headers):
-        split_id = SplitIds(None).at(0).encode()
+        split_id = unchecked_split_id(new_split_id()).encode()
         line = line._replace(headers=(*line.headers, (SPLIT_HEADER, split_id)))
-    pieces = pieces_of(line.value, max(_space(line, bytes_max), bytes_max // 2))
+    piece_bytes_max = max(_space(line, bytes_max), bytes_max // 2)
+    pieces = split_line(line.value, piece_bytes_max, split_ids_in(line.headers)[-1])
     return [line._replace(value=piece) for piece in pieces]
 
 
 def _space(line: Line, bytes_max: int) -> int:
-    return bytes_max - len(line.key) - headers_bytes(line.headers)
+    headers_bytes = sum(len(name.encode()) + len(value) for name, value in line.headers)
+    return bytes_max - len(line.key) - headers_bytes
