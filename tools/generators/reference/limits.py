@@ -1,9 +1,15 @@
 """The page of limits, from the constants that enforce them."""
 
+import math
+import re
 from datetime import UTC, datetime
+from pathlib import Path
 
+from millstream.logging import handler, shortening
+from millstream.logging.pieces import WHOLE_LINE_BYTES_MAX
 from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
 from millstream.shared.secrets import TOKEN_BYTES_MAX
+from millstream.shared.tables import json_values, reading, shapes
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
 from millstream_metadata import security_records as records
 from millstream_metadata.commands.nodes import NODES_MAX
@@ -12,8 +18,10 @@ from millstream_metadata.security import principals
 from millstream_metadata.topics import topic_config, topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
+from millstream_server.alerts.delivery import outbox
 from millstream_server.alerts.delivery.payloads import mail, template
-from millstream_server.alerts.evaluator import dead_letter_reader
+from millstream_server.alerts.evaluator import backtest, dead_letter_reader, term
+from millstream_server.alerts.serving import servicer as alert_servicer
 from millstream_server.alerts.serving import validation
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.catalog import limits as catalog
@@ -29,7 +37,7 @@ from millstream_server.kafka.protocol.messages import create_topics
 from millstream_server.kafka.share_groups import acknowledgements, consuming
 from millstream_server.kafka.share_groups import sessions as share_sessions
 from millstream_server.logs.entries.long_json import LEADING_CHARS_MAX
-from millstream_server.logs.fields.split_lines import WHOLE_LINE_BYTES_MAX
+from millstream_server.logs.fields.extraction.names import NAME_LENGTH_MAX
 from millstream_server.logs.formats.times import TIME_END_NS
 from millstream_server.logs.ingestion import line_service
 from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX
@@ -41,6 +49,8 @@ from millstream_server.logs.ingestion.syslog import framing, intake, messages, t
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.masking import rule as mask
 from millstream_server.logs.parsers.definitions import conditions, notations
+from millstream_server.logs.patterns import generalizing
+from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.node.config import NodeConfig
 from millstream_server.queues.coordinator import dispatcher
 from millstream_server.queues.state import group as share_group
@@ -53,7 +63,14 @@ from millstream_server.runtime.transport import (
     screened_connection,
 )
 from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
+from millstream_server.schemas.decoding import limits as decoding
+from millstream_server.schemas.decoding import protobuf_growth
 from millstream_server.schemas.formats import model as schema_model
+from millstream_server.schemas.formats.avro_schema import linking as avro_linking
+from millstream_server.schemas.formats.avro_schema import notation as avro_notation
+from millstream_server.schemas.formats.json_schema.linking import SUBSCHEMAS_MAX
+from millstream_server.schemas.formats.protobuf import scanning
+from millstream_server.schemas.formats.steps import STEPS_MAX
 from millstream_server.schemas.registry import limits as schemas
 from millstream_server.schemas.rest.schemas import LISTING_BYTES_MAX
 from millstream_server.schemas.serving import jobs as schema_jobs
@@ -63,6 +80,7 @@ from millstream_server.search.language import parser
 from millstream_server.search.logql.calls.detected_fields import LINE_LENGTH_MAX
 from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX, SAMPLE_MIB_MAX
 from millstream_server.search.logql.regexes import REGEXES_MAX
+from millstream_server.search.logql.syntax import tokens as logql_tokens
 from millstream_server.search.logql.syntax.tokens import (
     _GROUPS_MAX,
     _INSTRUCTIONS_MAX,
@@ -74,18 +92,26 @@ from millstream_server.search.logql.templates.functions.limits import (
     STEP_COST,
     WORK_MAX,
 )
+from millstream_server.search.logql.vectors.evaluation import SAMPLES_MAX
 from millstream_server.search.loki import parameters
 from millstream_server.search.results import hits
+from millstream_server.search.results.counts import collector as count_collector
 from millstream_server.search.results.counts import merge as totals
 from millstream_server.search.results.fields import pruning
 from millstream_server.search.results.fields.merge import _LISTED_BYTES_MAX
 from millstream_server.search.results.patterns import links
 from millstream_server.search.results.patterns import merge as listing
+from millstream_server.search.results.patterns import table as signature_table
+from millstream_server.search.results.patterns import tally as pattern_tally
 from millstream_server.search.results.patterns.loki_listing import PATTERNS_MAX
-from millstream_server.search.results.patterns.problems import _SHARE_OF_LINKS
-from millstream_server.search.results.samples.merge import _POINTS_MAX
-from millstream_server.search.results.streams.merge import ITEMS_MAX
-from millstream_server.search.traces import tree
+from millstream_server.search.results.patterns.problems import _SHARE_OF_LINKS, SHARE_OF_SIGNATURES
+from millstream_server.search.results.samples.merge import _POINTS_MAX, _STATE_BYTES_MAX
+from millstream_server.search.results.streams.merge import CHARACTERS_MAX, ITEMS_MAX
+from millstream_server.search.standing.reading import progress
+from millstream_server.search.statistics import distinct, percentiles
+from millstream_server.search.terms.elements import GROUPS_PER_LINE_MAX
+from millstream_server.search.terms.values import ABBREVIATION_LENGTH
+from millstream_server.search.traces import annotations, tree
 from millstream_server.security.authentication.jwt import claims, verification
 from millstream_server.security.serving.limits import PASSWORD_BYTES_MAX
 from millstream_server.security.single_sign_on import sessions
@@ -93,6 +119,23 @@ from millstream_server.shipper.journal import pieces, printed_lines
 from millstream_server.sql import command as sql_command
 from millstream_server.sql import database
 from tools.generators.reference.markdown import NOTE, readable
+
+_CONSOLE = Path(__file__).parents[3] / "services/console/src"
+# The length of a message with which the capacity of a table of patterns is estimated.
+_USUAL_MESSAGE = "x" * 100
+
+
+def _console(path: str, name: str) -> int:
+    """Return a constant of the console, which is a number or a shifted number."""
+    source = (_CONSOLE / path).read_text()
+    [(number, shift)] = re.findall(rf"const {name} = ([\d_]+)n?(?: << (\d+))?;", source)
+    return int(number) << int(shift or 0)
+
+
+def _messages_within(memory_bytes: float) -> str:
+    """Return the number of usual messages that a table of patterns holds."""
+    entry_bytes = signature_table._size_bytes(Signature("", _USUAL_MESSAGE))
+    return f"{math.floor(memory_bytes / entry_bytes / 100) * 100:,}"
 
 
 def _size(count: int) -> str:
@@ -104,7 +147,8 @@ def page() -> str:
     kafka = Limits(
         node.kafka_request_max_bytes, node.kafka_max_connections, node.kafka_connections_max_idle_ms
     )
-    linked_errors = BrokerConfig().search_memory_bytes * _SHARE_OF_LINKS / links._LINE_BYTES
+    search_bytes = BrokerConfig().search_memory_bytes
+    linked_errors = search_bytes * _SHARE_OF_LINKS / links._LINE_BYTES
     head = "| item | limit |\n| --- | --- |"
     return f"""\
 # Limits
@@ -123,7 +167,9 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
 | A request to `/v1/lines` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
 | A log line's own time | Until {datetime.fromtimestamp(TIME_END_NS // 10**9, UTC):%Y-%m-%d}. `ship`, `/v1/lines` and Loki's route `/otlp/v1/logs` treat a later time as missing, and Loki's push API rejects it. OTLP over gRPC or `/v1/logs` keeps it. [Syslog](#syslog) has a narrower range. |
-| A line that `ship` and `/v1/lines` read as a whole | {_size(WHOLE_LINE_BYTES_MAX)}. In a longer line of JSON, the time must be within the first {LEADING_CHARS_MAX:,} characters. `ship` sends a longer line in several batches, which policies see one at a time. |
+| A line that `ship` and `/v1/lines` read as a whole | {_size(WHOLE_LINE_BYTES_MAX)}. A longer line of JSON is split as plain text, and its time must be within the first {LEADING_CHARS_MAX:,} characters. `ship` sends such a line in several batches, which policies see one at a time. |
+| A line that Python's logging handler keeps completely | {_size(WHOLE_LINE_BYTES_MAX)}, or half of `memory_bytes` if that is less. With `spool`, half of `spool_bytes` suffices. A longer line is shortened to {_size(handler._SHORTENED_BYTES)}, without its removed text. |
+| The fields of a [shortened line](../logs/sending.md#long-lines) | As many as fit into a record, nested up to {shortening.DEPTH_MAX} levels deep within a value that must be shortened |
 | Requests whose retries a broker recognizes | those of the last {REMEMBERED_MS // 60_000} minutes, up to about {REQUESTS_MAX:,} pushes and as many OTLP exports |
 | A request to `/loki/api/v1/push`, `/api/prom/push` or `/otlp/v1/logs` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
 | The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each. Further pairs are stored together as `_overflow`. |
@@ -140,13 +186,44 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Topics | {topic_scope.ENTRIES_MAX:,} names, of which {topic_scope._PATTERNS_MAX} may be patterns |
 | A hit | {hits._HIT_MIB_MAX} MiB |
 | Nesting of a JSON line | About 50,000 levels with a stack of 8 MiB. A deeper line is searched as text. |
-| Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
+| Fields that a search returns with each hit | {request._HIT_FIELDS_MAX} |
+| Highlighted matches in a hit | {hits._MATCHES_MAX} |
+| Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields. Each time bucket of a value is a group. Their values may take {_size(search_bytes)}, or {_size(search_bytes * totals._STATISTICS_MEMORY_FACTOR)} together with statistics. |
+| Groups that the arrays of one line add to a count | {GROUPS_PER_LINE_MAX:,}, divided by the number of fields that the count reads, and {count_collector._ADDITIONS_PER_LINE_MAX:,} values for statistics |
+| A value in a count or a listing | {ABBREVIATION_LENGTH} characters. A longer value is abbreviated, and remains a group of its own. |
 | Statistics in a count | {request._STATISTICS_MAX} |
+| Exact distinct counts | {distinct.EXACT_VALUES_MAX:,} values in a group. A larger count is an estimate, usually within {distinct.RELATIVE_ERROR:.1%}. |
+| Exact percentiles | {percentiles.EXACT_NUMBERS_MAX} different numbers in a group. Beyond that, they are within {percentiles.RELATIVE_ERROR:.0%}. |
 | Top values of a count | {request._TOP_MAX:,} |
-| Fields in a listing | {pruning.FIELDS_MAX:,}, with {call._TOP_MAX:,} values each and {_size(_LISTED_BYTES_MAX)} of values in total |
-| Patterns in a result | {listing._LIMIT_MAX:,} |
+| Fields in a listing | {pruning.FIELDS_MAX:,}, with names of up to {NAME_LENGTH_MAX} characters. A request can name {call._NAMED_FIELDS_MAX}. |
+| Values in a listing | {call._TOP_MAX:,} for each field, and {pruning.VALUES_MAX:,} or {_size(_LISTED_BYTES_MAX)} in total |
+| Patterns in a result | {listing._LIMIT_MAX:,}, or {listing._LIMIT_DEFAULT:,} unless the request sets a limit |
+| Different messages from which patterns are formed | {_size(search_bytes)}, which is about {_messages_within(search_bytes)} messages of {len(_USUAL_MESSAGE)} characters, or {_messages_within(search_bytes * SHARE_OF_SIGNATURES)} for problems. Similar messages are then merged. If that is not enough, the rarer half is omitted, with a warning. |
+| A pattern | {generalizing.TEXT_LENGTH_MAX} characters, from the first {generalizing._HEAD_BYTES:,} and the last {generalizing._TAIL_BYTES:,} bytes of a message |
+| The details of a problem | {pattern_tally.SERVICES_MAX} services, {pattern_tally.VERSIONS_MAX} versions and {links._CONSEQUENCES_MAX} consequences |
 | Errors whose traces a listing of problems compares | about {round(linked_errors, -4):,.0f}. Each further error counts by itself, with a warning. |
-| The view of a trace | {tree.SPANS_MAX:,} slow or failed spans of its first {tree.READ_SPANS_MAX:,}, and its first {tree.LINES_MAX:,} lines |
+| The view of a trace | {tree.SPANS_MAX:,} slow or failed spans of its first {tree.READ_SPANS_MAX:,}, and its first {tree.LINES_MAX:,} lines. Its summary names {tree._SERVICES_MAX:,} services. |
+| Events and links in that view | {annotations.PER_SPAN_MAX} of each for a span, and {tree.ANNOTATIONS_MAX:,} each for the failed spans and the others |
+
+## Typed records
+
+Searches, rules and policies read a record with a schema as decoded text. A search reports a record above these limits as unreadable.
+
+{head}
+| The decoded text of a key or a value | {decoding._SHARE_PER_BYTE} times its size plus {_size(decoding._SHARE_BYTES)}, and at most {_size(decoding._TEXT_BYTES_MAX)}. It can take {_size(decoding._RESERVE_BYTES_PER_VALUE)} more from a reserve that neighbouring records share. |
+| Its objects, arrays and nulls | {decoding.OBJECTS_MAX:,}. For Avro, the number is estimated from the value's size and the schema's densest type, and is doubled if a union has a record or a collection. |
+| The fields of all its Protobuf messages, set or not | {protobuf_growth._FIELDS_MAX:,} |
+
+## The console
+
+{head}
+| A download | the newest {_console("logs/results/download_dialog.tsx", "LINES_MAX"):,} hits, and {_console("logs/results/download_dialog.tsx", "CHARACTERS_MAX"):,} characters |
+| A live view | the newest {_console("logs/search/feed.ts", "LIVE_LINES_MAX"):,} lines, and {_size(_console("logs/search/feed.ts", "LIVE_BYTES_MAX"))} |
+| The list of a line's fields | {_console("logs/record/details.tsx", "FIELDS_MAX")} fields of {_console("logs/record/details.tsx", "VALUE_LENGTH_MAX"):,} characters each, nested {_console("logs/model/line.ts", "DEPTH_MAX")} levels deep |
+| Series of a chart | {_console("logs/model/view.ts", "GRAPH_TOP_MAX")}, or {_console("logs/model/view.ts", "TABLE_TOP_MAX"):,} in a table |
+| A dashboard's panel | {_console("dashboards/panel/use_result.ts", "LINES_MAX")} lines, or {_console("dashboards/panel/use_result.ts", "PATTERNS_MAX")} patterns |
+| Columns for the fields of a topic's records | {_console("topics/records/cells.ts", "COLUMNS_MAX")} |
+| Groups on the usage page | {_console("usage/use_usage.ts", "GROUPS_MAX")} |
 
 ## SQL
 
@@ -157,6 +234,9 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 | DuckDB's threads | {database._THREADS_MAX} |
 | Lines | the free space in `$TMPDIR`, where they are compressed |
 | Rows on a terminal | {sql_command._ROWS_SHOWN}, unless `--all` is set |
+| Columns of a typed topic, also in `read_table` | {shapes._FIELDS_MAX:,} fields, nested {shapes.DEPTH_MAX} levels deep. Further objects are text. In JSON, {json_values._PROPERTIES_MAX:,} properties get a column. |
+| A decimal column | {shapes.DIGITS_MAX} digits. A longer number is text. |
+| The cells of one typed record | {reading._CELLS_ALWAYS_ALLOWED:,}, plus {reading._CELLS_PER_BYTE_MAX} for each of its bytes |
 
 ## The journal
 
@@ -170,12 +250,14 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 
 {head}
 | Live views per broker | Three quarters of `search.max.concurrent` |
-| A query in LogQL | {_size(parameters.BYTES_MAX)} with its parameters, and {TOKENS_MAX:,} tokens |
+| A query in LogQL | {_size(parameters.BYTES_MAX)} with its parameters, {TOKENS_MAX:,} tokens, {logql_tokens._OPERATORS_MAX} operators and {logql_tokens._DEPTH_MAX} levels of nesting |
 | Regular expressions in a query | {REGEXES_MAX}, with {_GROUPS_MAX} capturing groups. If there are more than {_LARGE_REGEXES_MAX}, they can have {_INSTRUCTIONS_MAX:,} of RE2's instructions in total. |
 | Templates, for each line | {OUTPUT_MAX:,} characters of output, and about {WORK_MAX // STEP_COST // 1000 * 1000:,} steps |
 | Lines in a result | {parameters.LIMIT_MAX:,}, and {_RESULT_MIB_MAX} MiB |
 | Points of a range aggregation | {parameters._STEPS_MAX:,} in each series, and {_POINTS_MAX:,} in total |
-| Labels, values or series in a list | {ITEMS_MAX:,} |
+| The state of a range aggregation | {_size(_STATE_BYTES_MAX)} |
+| Points of all operands of a query | {SAMPLES_MAX:,} |
+| Labels, values or series in a list | {ITEMS_MAX:,}, and {CHARACTERS_MAX:,} characters |
 | The sample for detected fields | {parameters.LIMIT_MAX:,} lines of up to {LINE_LENGTH_MAX:,} characters, and about {SAMPLE_MIB_MAX} MiB |
 | Patterns in a result | {PATTERNS_MAX} |
 
@@ -187,9 +269,14 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 | Panels of a dashboard | {catalog.DASHBOARD_PANELS_MAX} |
 | A rule's window and baseline | {validation._WINDOW_DAYS_MAX} and {validation._BASELINE_DAYS_MAX} days |
 | A rule's `--for` and `--keep-firing` | {validation._DELAY_DAYS_MAX} days |
-| A rule's `--remind` | 1 minute to {validation._REMIND_DAYS_MAX} days |
-| A rule's groups | {condition.GROUPS_MAX:,}; {announcer.ANNOUNCED_MAX} notify separately in {announcer.ANNOUNCING_MS // 60_000} minutes, and the others in summaries |
+| A rule's `--remind` | {readable(validation._REMIND_MS_MIN, "ms")} to {validation._REMIND_DAYS_MAX} days |
+| A rule's groups | {condition.GROUPS_MAX:,}, by {validation._GROUP_FIELDS_MAX} fields; {announcer.ANNOUNCED_MAX} notify separately in {announcer.ANNOUNCING_MS // 60_000} minutes, and the others in summaries |
 | A rule's destinations and labels | {validation._DESTINATIONS_MAX} and {validation._LABELS_MAX} |
+| The pending and firing alerts of a rule | {_size(condition._TABLE_BYTES_MAX)}. Its status lists {term._LISTED_MAX} of each kind, and {term._ALL_LISTED_MAX:,} for all rules. |
+| The counts that rules keep in memory | {_size(progress.QUERY_BYTES_MAX)} for a query, and {_size(progress.TOTAL_BYTES_MAX)} in total. The smallest groups are then omitted, and the rule reports that. |
+| Firings that the test of a rule lists | {backtest._FIRINGS_MAX:,}. It counts all of them. |
+| Events in a page of the history | {alert_servicer._EVENTS_MAX:,} |
+| Notifications that wait for a destination | {outbox.PENDING_MAX:,}, for {readable(outbox.AGE_MS_MAX, "ms")} |
 | Groups and patterns that a rule on consumers names | {validation._GROUP_IDS_MAX} |
 | Dead letters that rules count in a partition | the newest {dead_letter_reader.LETTERS_MAX:,} in ten seconds |
 | The waiting time of a queue with delayed jobs | Rules subtract the longest delay, so use `--backlog` there. |
@@ -216,8 +303,11 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 {head}
 | The registry | {_size(schemas.REGISTRY_BYTES_MAX)} of compressed schemas and subjects; 1/{catalog.USER_SHARES} of that for a user who is no administrator. Deleted schemas still count. |
 | A schema | {_size(schema_model.TEXT_BYTES_MAX)}, nested {schema_model.NESTING_MAX} levels deep, and {_size(schemas.ANNOTATION_BYTES_MAX)} each of metadata and rules |
+| An Avro schema | {avro_notation.FIELDS_MAX:,} fields in a record, and full names of {avro_linking._FULL_NAME_CHARACTERS_MAX:,} characters |
+| A Protobuf schema | {scanning.NESTED_MESSAGES_MAX} levels of nested message definitions, and full names of {scanning.NAME_CHARACTERS_MAX:,} characters |
+| A JSON schema | {SUBSCHEMAS_MAX:,} subschemas, including those of its references |
 | The direct and indirect references of a schema | {schema_model.DEPENDENCIES_MAX}, with {_size(schemas.DEPENDENCY_BYTES_MAX)} in total |
-| Parsing a schema, or comparing two | {schema_jobs.JOB_CPU_S} seconds of processor time, and on Linux {_size(schema_jobs.WORKER_BYTES_MAX)} of memory |
+| Parsing a schema, or comparing two | {schema_jobs.JOB_CPU_S} seconds of processor time, and on Linux {_size(schema_jobs.WORKER_BYTES_MAX)} of memory. A comparison can take {STEPS_MAX:,} steps. |
 | A subject | {schemas.VERSIONS_MAX:,} versions, and a name of {schemas.SUBJECT_NAME_BYTES_MAX} bytes |
 | One `ImportSchemas` call | {_size(catalog.CHANGE_BYTES_MAX)} of compressed schemas and subjects |
 | A page of `ListSubjects` | {schemas.PAGE_SUBJECTS_MAX:,} subjects, or {_size(schemas.PAGE_BYTES_MAX)}. A subject that is larger continues on the next page. |

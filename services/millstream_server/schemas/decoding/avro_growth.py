@@ -40,6 +40,7 @@ def growth_of(root: Node) -> tuple[Growth, Growth]:
     known: dict[int, _Cost] = {}
     # Each unit that can repeat, with the cost of introducing it.
     units: list[tuple[Node, _Cost]] = []
+    branches_of_unions: list[tuple[Node, _Cost]] = []
 
     def cost_of(node: Node) -> _Cost:
         if id(node) not in known:
@@ -59,6 +60,7 @@ def growth_of(root: Node) -> tuple[Growth, Growth]:
                     one for one in node["branches"] if index.objects or one["type"] != "null"
                 ]
                 units.extend((one, index) for one in branches)
+                branches_of_unions.extend((one, index) for one in branches)
                 return _Cost(0, len("null"), 1)
             case "array":
                 units.append((node["items"], _Cost(0, 1, 0)))
@@ -80,8 +82,9 @@ def growth_of(root: Node) -> tuple[Growth, Growth]:
         objects = max(objects, cost.objects / max(cost.reads, 1))
         text_bytes = max(text_bytes, cost.text_bytes / max(cost.reads, 1))
     # The index of a union has counted twice: for its branch, and for the unit around the union.
+    counts_twice = any(index.objects + cost_of(one).objects for one, index in branches_of_unions)
     return (
-        Growth(whole.objects, 2 * objects),
+        Growth(whole.objects, 2 * objects if counts_twice else objects),
         Growth(whole.text_bytes, 2 * text_bytes + _ESCAPE_BYTES),
     )
 

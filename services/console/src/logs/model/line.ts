@@ -57,7 +57,6 @@ const SPAN_BOOKKEEPING = new RegExp(schema.spanBookkeeping);
 const SPAN_OMITTED = ["time", "duration_ms", "logger", "pid", "trace_id", "span_id"];
 const TRACEBACK_HEADING = /(\+ Exception Group )?Traceback \(most recent call last\):$/;
 const DEPTH_MAX = 16;
-const FIELDS_MAX = 500;
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 
 export function decode(bytes: Uint8Array): string {
@@ -72,7 +71,6 @@ function flatten(
   fields: Field[],
   bare: readonly string[],
 ): void {
-  if (fields.length >= FIELDS_MAX) return;
   if (!hasMembers(value)) {
     const text = value === null ? undefined : jsonText(value);
     fields.push({ name, value: text, searchable: true, isNumber: isJsonNumber(value) });

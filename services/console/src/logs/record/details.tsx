@@ -5,7 +5,7 @@ import { use } from "react";
 import { recordHref } from "../../records/address";
 import { absolute, hrefWith, setParams, useRoute } from "../../route";
 import { escaped } from "../../text/escapes";
-import { bytes } from "../../text/numbers";
+import { bytes, counted } from "../../text/numbers";
 import { iso } from "../../text/times";
 import { Button } from "../../ui/button";
 import { copy } from "../../ui/export";
@@ -21,6 +21,7 @@ import { DecodingProblems, ValueButtons, ValueView } from "./value_view";
 
 const VIEWS = { fields: "Fields", json: "JSON", text: "Text", hex: "Hex" };
 const VALUE_LENGTH_MAX = 20_000;
+const FIELDS_MAX = 500;
 // A link to a line shows this much time on each side of it.
 const LINK_MARGIN_MS = 300_000;
 
@@ -99,9 +100,15 @@ function Fields({ line }: { line: Line }) {
     <>
       <Cause line={line} />
       <div className="field-lists">
-        <FieldList title="Fields" fields={fields} matches={line.matches} />
+        <FieldList title="Fields" fields={fields.slice(0, FIELDS_MAX)} matches={line.matches} />
         <FieldList title="Record" fields={record} matches={line.matches} />
       </div>
+      {fields.length > FIELDS_MAX && (
+        <p className="muted">
+          The list omits {counted(fields.length - FIELDS_MAX, "field")}. Choose JSON to see the
+          whole value.
+        </p>
+      )}
       {traceback && (
         <div>
           <h3>Traceback</h3>

@@ -9,6 +9,8 @@ from millstream_server.schemas.formats.model import NESTING_MAX, InvalidSchemaEr
 
 #: Of a name with its enclosing messages. A descriptor repeats it for each field of that type.
 NAME_CHARACTERS_MAX = 1024
+#: protoc accepts no deeper definitions.
+NESTED_MESSAGES_MAX = 31
 
 _TOKEN = re.compile(
     r"""(?P<comment>//[^\n]*|/\*.*?(?:\*/|\Z))"""
@@ -74,6 +76,13 @@ def scan(text: str) -> ScannedText:
         dots = 0 if word in ("{", "}", ";", "=", ":", ",") else dots + (word == ".")
         if len(scopes) - 1 > NESTING_MAX or dots > NESTING_MAX:
             problem = f"The schema is nested more than {NESTING_MAX} levels deep."
+            raise _error(text, tokens[index].start(), problem)
+        if (
+            word == "{"
+            and words[index - 2 : index - 1] == ["message"]
+            and name.count(".") >= NESTED_MESSAGES_MAX
+        ):
+            problem = f"The schema has more than {NESTED_MESSAGES_MAX} levels of nested messages."
             raise _error(text, tokens[index].start(), problem)
         if len(scopes[-1][1]) > NAME_CHARACTERS_MAX:
             problem = f"A full name is longer than {NAME_CHARACTERS_MAX} characters."

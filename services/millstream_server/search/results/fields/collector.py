@@ -1,5 +1,6 @@
 """Tallies the fields of the hits of one scan. No I/O."""
 
+import heapq
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import compress, islice, repeat
@@ -40,6 +41,7 @@ from millstream_server.search.results.fields.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
     identities,
+    kept_per_field,
     surplus_fields,
     values_per_field,
 )
@@ -64,6 +66,8 @@ _COUNTED_VALUES_MAX = 250_000
 _PARTIAL_VALUES_MAX = 4000
 # The values in a response. Even long ones must fit into a message.
 _SENT_VALUES_MAX = 10_000
+# More are sent if the caller lists so many, and if they have at most this size.
+_SENT_BYTES_MAX = 4 << 20
 _SENT_PER_FIELD_MAX = 1000
 # A field with more values cannot be exact anyway, and merging its rare values takes time.
 _SENT_OF_MANY = 250
@@ -214,7 +218,7 @@ class FieldCollector(PortionCollector):
                 tally.values, tally.omitted_ids = tally.ids.frequent(limit)
         sizes = [len(tally.values) for tally in tallies.values()]
         sizes += [len(each.texts) for tally in tallies.values() for each in tally.partial]
-        values_max = min(_SENT_PER_FIELD_MAX, values_per_field(sizes, _SENT_VALUES_MAX))
+        values_max = min(_SENT_PER_FIELD_MAX, self._values_max(sizes))
         for name, tally in tallies.items():
             field = result.fields.add(
                 name=name, lines=tally.lines, types=tally.types, is_duplicate=tally.is_duplicate
@@ -229,6 +233,18 @@ class FieldCollector(PortionCollector):
                 field.distinct_values = stored.omitted_values
                 self._write_values(field, self._labels(counts), values_max)
                 field.dropped_value_lines = max(field.dropped_value_lines, stored.omitted_lines_max)
+
+    def _values_max(self, sizes: list[int]) -> int:
+        """Return the number of values that each field may send."""
+        usual = values_per_field(sizes, _SENT_VALUES_MAX)
+        wanted = kept_per_field(sizes, _SENT_VALUES_MAX, self._asked.top)
+        if wanted == usual:
+            return usual
+        tallies = self._tallies.values()
+        columns = [tally.values for tally in tallies]
+        columns += [each.texts for tally in tallies for each in tally.partial]
+        longest_bytes = sum(sum(heapq.nlargest(wanted, map(_sent_bytes, each))) for each in columns)
+        return max(usual, min(wanted, wanted * _SENT_BYTES_MAX // max(1, longest_bytes)))
 
     def _suffices(self, tallied: TalliedRows) -> bool:
         """True unless the request may need a name or a value that a tally block has left out."""
@@ -330,6 +346,11 @@ class FieldCollector(PortionCollector):
                 counts[label] -= labels[variant]
         field.spellings.extend(counts)
         field.counts.extend(counts.values())
+
+
+def _sent_bytes(value: str) -> int:
+    """Return an upper bound for the size of a value's label."""
+    return min(len(value), ABBREVIATION_LENGTH) * (1 if value.isascii() else 4)
 
 
 def _with_exact_values(stored: Iterable[TalliedRows], events: Integers) -> Iterator[TalliedRows]:

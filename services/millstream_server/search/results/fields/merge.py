@@ -19,8 +19,8 @@ from millstream_server.search.results.fields.pruning import (
     SPELLINGS_MAX,
     identities,
     identity,
+    kept_per_field,
     surplus_fields,
-    values_per_field,
 )
 from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.terms.groups import name_for, spellings_condition
@@ -152,7 +152,7 @@ class FieldTotals:
             fields[name].spared += result.dropped_field_lines
         self._prune_fields()
         sizes = [len(field.values) for field in fields.values()]
-        limit = min(_VALUES_KEPT_PER_FIELD, values_per_field(sizes, _VALUES_KEPT))
+        limit = min(_VALUES_KEPT_PER_FIELD, kept_per_field(sizes, _VALUES_KEPT, self._asked.top))
         for field in fields.values():
             if len(field.values) > 2 * limit:
                 yield

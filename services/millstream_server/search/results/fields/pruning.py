@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from millstream_server.logs.fields.own_values.value_groups import group_texts
 from millstream_server.logs.fields.parsing.numbers import in_group_notation
@@ -10,6 +10,8 @@ from millstream_server.logs.formats.folding import fold
 from millstream_server.search.terms.values import EXACT_MARK, digest
 
 FIELDS_MAX = 1000
+#: The values of all fields in a listing. A caller who asks for more gets fewer of each field.
+VALUES_MAX = 50_000
 #: A value keeps this many of its spellings, from which its label is chosen.
 SPELLINGS_MAX = 4
 # A *family* consists of names that differ only in IDs. This many of its names have priority.
@@ -49,6 +51,11 @@ def values_per_field(sizes: Iterable[int], total: int) -> int:
             return share
         left -= size
     return total
+
+
+def kept_per_field(sizes: Sequence[int], usual_total: int, top: int) -> int:
+    """Like ``values_per_field``, but exceed ``usual_total`` to list the ``top`` values of each."""
+    return max(values_per_field(sizes, usual_total), min(top, values_per_field(sizes, VALUES_MAX)))
 
 
 def identity(label: str) -> str:

@@ -20,6 +20,7 @@ from millstream_server.search.results.patterns.tally import (
 from millstream_server.search.terms.templates import template_condition
 
 _SHARE_OF_LINKS = 0.5
+SHARE_OF_SIGNATURES = 0.25
 
 Groups = list[tuple[PatternGroup, SignatureTally]]
 
@@ -29,7 +30,7 @@ class Problems:
 
     def __init__(self, memory_bytes: int, new_since_ms: int | None) -> None:
         #: An entry has two tallies and its versions, so it takes twice the usual memory.
-        self.table = SignatureTable(memory_bytes // 4)
+        self.table = SignatureTable(int(memory_bytes * SHARE_OF_SIGNATURES))
         self._links = TraceLinks(int(memory_bytes * _SHARE_OF_LINKS), new_since_ms)
         self._new_since_ms = new_since_ms
         # By the first signature of each pattern.

@@ -9,6 +9,8 @@ from millstream_server.search.standing.windows.model import NO_SHIFTS, SAMPLES_M
 from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
 
 GROUPS_MAX = 5000
+# A period holds more groups than a window has, so that it need not be sorted for each new one.
+_HELD_GROUPS_MAX = GROUPS_MAX * 3 // 2
 # The memory of a tally and its samples, and of a label without its text.
 _TALLY_BYTES = 350
 _LABEL_BYTES = 100
@@ -92,8 +94,8 @@ class PeriodTallies:
         own = self.groups.setdefault(key, tally)
         if own is tally:
             self.size_bytes += own.size_bytes
-            if len(self.groups) > GROUPS_MAX:
-                self.halve()
+            if len(self.groups) > _HELD_GROUPS_MAX:
+                self._shrink(GROUPS_MAX)
         elif own.partial is None:
             own.merge(tally)
         else:
@@ -104,7 +106,10 @@ class PeriodTallies:
 
     def halve(self) -> None:
         """Drop the half of the groups that has the fewest lines."""
-        self._keep(len(self.groups) // 2)
+        self._shrink(len(self.groups) // 2)
+
+    def _shrink(self, count: int) -> None:
+        self._keep(count)
         self.size_bytes = sum(tally.size_bytes for tally in self.groups.values())
 
     @classmethod
@@ -113,7 +118,7 @@ class PeriodTallies:
     ) -> "PeriodTallies":
         """Return the sum of some periods. It shares their objects, so it is valid only until one
         of them changes."""
-        if len(periods) == 1:
+        if len(periods) == 1 and len(periods[0].groups) <= GROUPS_MAX:
             return periods[0]
         parts: dict[Key, list[GroupTally]] = {}
         for period in periods:

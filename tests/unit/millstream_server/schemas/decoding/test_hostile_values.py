@@ -108,6 +108,13 @@ def test_large_honest_values_decode(kind):
         assert decode_record(None, write(large), (), events.schemas()).value.text == text_of(large)
 
 
+def test_an_avro_value_may_have_nearly_the_stated_number_of_objects():
+    events = Events()
+    count = limits.OBJECTS_MAX - 100
+    value = prefix(events.add("AVRO", array(record("P", field("a", "int")))).id) + zeros(count)
+    assert decode_record(None, value, (), events.schemas()).value.text.count(b"{") == count
+
+
 @pytest.mark.parametrize("count", [20, 2000], ids=["decodable", "too large"])
 def test_expanding_values_share_a_reserve_and_leave_ordinary_ones_readable(monkeypatch, count):
     monkeypatch.setattr(columns, "_RESERVE_BYTES", 5 << 20)

@@ -23,6 +23,7 @@ from millstream_server.schemas.formats.model import (
 )
 from millstream_server.schemas.formats.protobuf import parse
 from millstream_server.schemas.formats.protobuf.declarations import messages_of
+from millstream_server.schemas.formats.protobuf.scanning import NESTED_MESSAGES_MAX
 from tests.fakes.macos import FakeMac
 
 ROOT = Path(__file__).parents[6]
@@ -389,7 +390,10 @@ def test_no_import_reads_the_include_folder_beside_python(tmp_path):
         (" \n", "The schema is empty."),
         ("message A {} // \ud800", "The schema is not valid Unicode."),
         ("order", "neither a .proto file nor a FileDescriptorProto"),
-        ("message A {" * 40 + "}" * 40, "nested messages"),
+        (
+            "message A {" * (NESTED_MESSAGES_MAX + 1) + "}" * (NESTED_MESSAGES_MAX + 1),
+            "nested messages",
+        ),
         ("option (a) = " + "{a:" * 9000, "nested more than 64 levels"),
         ("option (a)" + ".a" * 9000 + " = 1;", "nested more than 64 levels"),
         (f"message {'A' * 2000} {{}}", "longer than 1024 characters"),
@@ -428,6 +432,11 @@ def test_an_invalid_schema_is_explained_and_prints_nothing(text, message, capfd)
     assert len(explanation) < 2500
     assert "/dev/fd" not in explanation
     assert capfd.readouterr() == ("", "")
+
+
+def test_messages_can_be_nested_as_deeply_as_the_limit_states():
+    text = "message A {" * NESTED_MESSAGES_MAX + "}" * NESTED_MESSAGES_MAX
+    assert parsed(text).text.count("message A") == NESTED_MESSAGES_MAX
 
 
 def test_a_schema_that_grows_beyond_the_limit_when_printed_is_rejected():

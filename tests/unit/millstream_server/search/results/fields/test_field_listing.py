@@ -192,6 +192,12 @@ async def test_types_follow_the_json_and_coverage_excludes_null():
     }
 
 
+async def test_each_of_many_fields_lists_as_many_values_as_were_asked_for():
+    lines = [{f"f{field}": f"v{number}" for field in range(40)} for number in range(1000)]
+    found = await fields_of(*lines, top=1000)
+    assert {len(found[name].values) for name in lines[0]} == {1000}
+
+
 async def test_completion_counts_only_the_named_fields_and_the_values_with_a_text():
     lines = [{"attributes": {"path": path}, "msg": "x"} for path in ("/a", "/a", "/Cart")]
     names = ["path", "attributes.path", "absent"]
