@@ -7,11 +7,11 @@ the topic's limit is unknown while the cluster is unavailable.
 from operator import attrgetter
 
 from millstream._producer.sync_producer import Producer
+from millstream._producer.topic_limits import record_bytes_max, topic_configs
 from millstream.logging.line import Line
 from millstream.logging.pieces import split_line
 from millstream.logging.split_ids import new_split_id, split_ids_in, unchecked_split_id
 from millstream.record.reserved_headers import SPLIT_HEADER
-from millstream.shared.tooling.producers import record_bytes_max, topic_configs
 
 _METADATA_WAIT_MS = 1000
 
