@@ -36,9 +36,6 @@ _OWN_PREFIX = "fields."
 _TEXT, _DECIMAL, _DOUBLE = "VARCHAR", "DECIMAL", "DOUBLE"
 _DECIMAL_DIGITS, _DOUBLE_DIGITS = 38, 15
 _SHORT_SCALE_MAX = 9
-# Access logs write these for a missing value, such as the upstream time of a static file. In an
-# event, they are values.
-_NO_VALUE = ("-", "")
 # The values that fit each type, for both Python and RE2. A leading zero, or an exponent such as
 # that of 12e345, is more often part of an ID than of a number.
 _VALUES_BY_TYPE = {
@@ -101,8 +98,6 @@ class ValueTally:
     def add(self, counts: Iterable[tuple[str, int]], *, of_events: bool = False) -> None:
         """Count values, each with its number of lines."""
         for text, count in counts:
-            if text in _NO_VALUE and not of_events:
-                continue
             self.total += count
             self._has_events |= of_events
             for sql_type, values in _VALUES_BY_TYPE.items():
@@ -144,16 +139,12 @@ class ValueTally:
 
     @property
     def is_mixed(self) -> bool:
-        """True if the column is text, although most of its values are numbers."""
-        numbers = max(self.fitting[_DECIMAL], self.fitting[_DOUBLE])
-        return self.is_text and 2 * numbers > self.total
+        """True if the column is text, although it has numbers."""
+        return self.is_text and self.fitting[_DECIMAL] + self.fitting[_DOUBLE] > 0
 
     def typed(self, source: str) -> str:
         """Return the SQL that converts the text in the column ``source`` to ``sql_type``."""
-        if self.is_text:
-            return source
-        has_value = f"{source} NOT IN {_NO_VALUE!r}"
-        return f"CASE WHEN {has_value} THEN CAST({source} AS {self.sql_type}) END"
+        return source if self.is_text else f"CAST({source} AS {self.sql_type})"
 
     @property
     def _kind(self) -> str:

@@ -48,6 +48,12 @@ _EQUALITY_BEFORE = re.compile(
     r"(?:=|<>|\bwhen|\bin\s*[(\[](?:\s*'[^']*'\s*,)*)\s*\Z", re.IGNORECASE
 )
 _EQUALITY_AFTER = re.compile(r"\s*(?:!?=|<>)")
+# An expression of the level that the text before a string compares with it.
+_LEVEL_BEFORE = re.compile(
+    rf"(?:\(\s*{_NAME}\s*(?:,[^()]*)?\)[\s)]*(?:[!=]?=|<>|(?:not\s+)?in\s*[(\[][^()]*)"
+    rf"|\bcase\s+{_NAME}\s(?:(?!\b(?:case|end)\b).)*\bwhen)\s*\Z",
+    re.IGNORECASE | re.DOTALL,
+)
 _KNOWN = f"the levels are {', '.join(_NAMES)}"
 
 
@@ -130,10 +136,13 @@ def with_level_conditions(
 
 
 def _warning_of_plain_text(token: re.Match[str]) -> str | None:
-    """Return a warning if SQL will compare a level's name, or a pattern for it, as plain text.
-    Raises UsageError if it would compare their order."""
+    """Return a warning if SQL compares a level's name as plain text with another column, which may
+    be an alias. Raises UsageError if it would miss levels, or compare their order."""
     if re.search(r"(?<!\\)[a-z]", token["pattern"] or "") and "(?i)" not in token["pattern"]:
-        return f"known levels are in upper case, so {token['pattern']} may not match them"
+        raise UsageError(
+            f"known levels are in upper case, so {token['pattern']} would not match them; begin "
+            f"the pattern with (?i), or write {token['pattern']}::text to use it as it is"
+        )
     literal, text = token[0], token.string
     rank = rank_of(literal[1:-1]) if literal.startswith("'") else None
     if rank is None:
@@ -150,7 +159,10 @@ def _warning_of_plain_text(token: re.Match[str]) -> str | None:
             f"severity, as in level >= {literal}. To compare text, write {literal}::text"
         )
     if literal[1:-1].upper() != _NAMES[rank] and is_beside(_EQUALITY_BEFORE, _EQUALITY_AFTER):
-        return f"{literal} is compared as plain text; if it means a level, write '{_NAMES[rank]}'"
+        advice = f"{literal} is compared as plain text; if it means a level, write '{_NAMES[rank]}'"
+        if _LEVEL_BEFORE.search(text, 0, token.start()):
+            raise UsageError(f"{advice}, and otherwise {literal}::text")
+        return advice
     return None
 
 

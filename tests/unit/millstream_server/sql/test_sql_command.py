@@ -110,8 +110,9 @@ def searches(monkeypatch):
             [("bank", 1), ("shop", 2), (None, REQUESTS)],
         ),
         ("select count(*) from logs", [(REQUESTS + 3,)]),
+        ("select count(upstream), count_if(upstream = '-') from logs", [(REQUESTS, 270)]),
         (
-            "select @route, sum(bytes), quantile_cont(upstream, 0.5), any_value(level) "
+            "select @route, sum(bytes), median(try_cast(upstream as double)), any_value(level) "
             "from logs where try_cast(status as double) >= 500 group by 1",
             [("/cart/<*>", sum(range(0, REQUESTS, 10)), 145.5, "ERROR")],
         ),
@@ -186,7 +187,7 @@ def test_describe_has_the_columns_of_a_star_and_transfers_no_line(run, rows, sea
     assert [types[name] for name in ("status", "userId", "upstream", "zip")] == [
         "VARCHAR",
         "BIGINT",
-        "DOUBLE",
+        "VARCHAR",
         "VARCHAR",
     ]
     assert list(json.loads(run("select * from logs")[1].splitlines()[0])) == list(types)
@@ -230,17 +231,22 @@ def test_a_condition_on_an_alias_named_level_finds_its_values(rows, name, other,
 
 
 @pytest.mark.parametrize(
-    ("condition", "message"),
+    ("condition", "code", "message"),
     [
-        ("level = 'eror'", "'eror' is not a known level"),
-        ("level >= 'eror'", "'eror' is not a level; the levels are TRACE"),
-        ("level ~ 'err.*'", "levels are in upper case"),
-        ("case level when 'warn' then true end", "write 'WARNING'"),
-        ("trim(level) in ('error', 'warn')", "write 'WARNING'"),
+        ("level = 'eror'", 0, "'eror' is not a known level"),
+        ("level >= 'eror'", 2, "'eror' is not a level; the levels are TRACE"),
+        ("level ~ 'err.*'", 2, "levels are in upper case"),
+        ("level ~ 'err.*'::text", 0, "Read "),
+        ("case level when 'warn' then true end", 2, "write 'WARNING'"),
+        ("case level when 'info' then false when 'warn' then true end", 2, "write 'WARNING'"),
+        ("trim(level) in ('error', 'warn')", 2, "write 'WARNING'"),
+        ("coalesce(level, 'info') != 'warn'", 2, "write 'WARNING'"),
+        ("trim(level) = 'ERROR' or service = 'warn'", 0, "if it means a level"),
     ],
 )
-def test_a_condition_that_may_miss_the_intended_levels_is_reported(run, condition, message):
-    assert run(f"select count(*) from logs where {condition}")[2].count(message) == 1
+def test_a_condition_that_would_miss_the_intended_levels_fails(run, condition, code, message):
+    found, _, err = run(f"select count(*) from logs where {condition}")
+    assert (found, err.count(message)) == (code, 1)
 
 
 @pytest.mark.parametrize(
@@ -500,7 +506,8 @@ def test_unsealed_sealed_and_archived_lines_give_one_result_and_a_lost_archive_f
         "logs.archived": {"remote.storage.enable": "true", "local.retention.ms": "1"},
         "logs.lost": {"remote.storage.enable": "true", "local.retention.ms": "1"},
     }
-    sql = "select @route r, count(*) n, max(upstream) u from logs where status >= 500 group by 1"
+    columns = "@route r, count(*) n, max(upstream::double) u"
+    sql = f"select {columns} from logs where status >= 500 group by 1"
     with Cluster(folder=tmp_path / "data", config=config) as cluster:
         servers = cluster.bootstrap_servers
         with Admin(bootstrap_servers=servers) as admin, Producer(bootstrap_servers=servers) as sink:
