@@ -265,7 +265,7 @@ def test_only_foreign_web_pages_are_rejected(address, headers, status):
     assert "access-control-allow-origin" not in reply.headers
 
 
-def test_a_lost_partition_is_a_warning_for_lines_and_an_error_for_metrics():
+def test_a_lost_partition_fails_every_kind_of_query():
     with Cluster(2) as cluster:
         servers = cluster.bootstrap_servers
         with Admin(bootstrap_servers=servers) as admin:
@@ -285,11 +285,7 @@ def test_a_lost_partition_is_a_warning_for_lines_and_an_error_for_metrics():
             lines = pool.submit(ask, "query_range", query='{topic="logs"}')
             labels = pool.submit(ask, "labels")
             count = pool.submit(ask, "query", query='sum(count_over_time({topic="logs"}[1h]))')
-    assert lines.result().lines == ["on 2"]
-    for reply in (lines, labels, *drilldown):
-        [warning] = reply.result().json["warnings"]
-        assert "logs" in warning
-        assert warning.endswith(".")
-    assert count.result().status == volumes.result().status == 503
-    assert "logs" in count.result().text
-    assert ". If the query does not need these topics, add a matcher" in count.result().text
+    for reply in (lines, labels, count, volumes, *drilldown):
+        assert reply.result().status == 503
+        assert "Partition logs:" in reply.result().text
+        assert ". If the query does not need these topics, add a matcher" in reply.result().text

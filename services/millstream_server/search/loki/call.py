@@ -152,27 +152,27 @@ async def _labels(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns(_LIST_LENGTH_NS)
     warnings = await check_queries(context, selector)
-    items, failures = await lists.label_names(context, selector, times)
+    items = await lists.label_names(context, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
-    return _list(items, [*warnings, *failures, *context.scan_notes])
+    return _list(items, [*warnings, *context.scan_notes])
 
 
 async def _label_values(name: str, context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns(_LIST_LENGTH_NS)
     warnings = await check_queries(context, selector)
-    items, failures = await lists.label_values(context, name, selector, times)
+    items = await lists.label_values(context, name, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
-    return _list(items, [*warnings, *failures, *context.scan_notes])
+    return _list(items, [*warnings, *context.scan_notes])
 
 
 async def _series(context: QueryContext, parameters: Parameters) -> Parts:
     selectors = parameters.selectors("match[]", "match")
     times = parameters.times_ns()
     warnings = await check_queries(context, *selectors)
-    items, failures = await lists.series(context, selectors, times)
+    items = await lists.series(context, selectors, times)
     warnings += await pushed_topic_warnings(context, times, *selectors)
-    return _list(items, [*warnings, *failures, *context.scan_notes])
+    return _list(items, [*warnings, *context.scan_notes])
 
 
 def _list(items: list[str] | list[dict[str, str]], warnings: list[str]) -> Parts:
@@ -183,9 +183,9 @@ async def _index_stats(context: QueryContext, parameters: Parameters) -> Parts:
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns()
     warnings = await check_queries(context, selector)
-    stats, failures = await lists.index_stats(context, selector, times)
+    stats = await lists.index_stats(context, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
-    warnings += [*failures, *context.scan_notes]
+    warnings += context.scan_notes
     return iter([encode(asdict(stats) | ({"warnings": warnings} if warnings else {}))])
 
 

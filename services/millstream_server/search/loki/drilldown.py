@@ -77,7 +77,7 @@ async def detected_labels(context: QueryContext, parameters: Parameters) -> Part
     selector = parameters.selectors("query")[0]
     times = parameters.times_ns()
     warnings = await check_queries(context, selector)
-    counts, failures = await lists.label_cardinalities(context, selector, times)
+    counts = await lists.label_cardinalities(context, selector, times)
     warnings += await pushed_topic_warnings(context, times, selector)
     warnings += context.scan_notes
     labels = (
@@ -85,7 +85,7 @@ async def detected_labels(context: QueryContext, parameters: Parameters) -> Part
         for name in sorted(counts)
         if name != DETECTED_LEVEL
     )
-    return encoding.unwrapped("detectedLabels", labels, warnings + failures)
+    return encoding.unwrapped("detectedLabels", labels, warnings)
 
 
 async def detected_fields(context: QueryContext, parameters: Parameters) -> Parts:
@@ -105,9 +105,9 @@ async def detected_field_values(name: str, context: QueryContext, parameters: Pa
         query = parameters.log_query()
         times = parameters.times_ns()
         warnings = await check_queries(context, query)
-        values, failures = await lists.label_values(context, name, query, times)
+        values = await lists.label_values(context, name, query, times)
         warnings += await pushed_topic_warnings(context, times, query)
-        warnings += [*failures, *context.scan_notes]
+        warnings += context.scan_notes
     else:
         detector = FieldDetector(1, wanted=name)
         warnings = await _detect(context, parameters, detector)
@@ -151,12 +151,12 @@ async def _detect(
     times = parameters.times_ns()
     line_limit = parameters.limit("line_limit", _DEFAULT_LINE_LIMIT)
     warnings = await check_queries(context, query)
-    lines = await sample_lines(context, query, times, limit=line_limit)
+    entries = await sample_lines(context, query, times, limit=line_limit)
     warnings += await pushed_topic_warnings(context, times, query)
-    for entry in lines.entries:
+    for entry in entries:
         detector.add(entry)
         await asyncio.sleep(0)
-    return [*warnings, *lines.warnings, *detector.warnings(), *context.scan_notes]
+    return [*warnings, *detector.warnings(), *context.scan_notes]
 
 
 def _encoded_field(name: str, field: DetectedField) -> bytes:

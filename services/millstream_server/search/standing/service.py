@@ -171,7 +171,8 @@ async def past_series(
     last_end_ms: int,
 ) -> StandingSeries:
     """Return the series for the windows with these ends. Like a search, it uses the search workers
-    and the caller's quota, and waits for a failover."""
+    and the caller's quota, and waits for a failover. Raises ServiceError if an open transaction
+    hides finished lines."""
     progress = StandingProgress(context.log_topics, is_live=False)
     series = progress.put("", query, caller.access)
     progress.begin_round(last_end_ms, first_end_ms)

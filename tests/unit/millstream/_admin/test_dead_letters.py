@@ -4,8 +4,17 @@ import asyncio
 
 import pytest
 
-from millstream import Admin, AsyncAdmin, DeadLetterError, InvalidRequestError, NewTopic, Producer
+from millstream import (
+    Admin,
+    AsyncAdmin,
+    DeadLetterError,
+    IncompleteReadError,
+    InvalidRequestError,
+    NewTopic,
+    Producer,
+)
 from millstream.testing import Cluster
+from millstream_server.broker.replicas import transaction_waits
 from tests.queue_worker import fail_jobs
 
 pytestmark = pytest.mark.slow
@@ -47,6 +56,22 @@ def test_both_clients_list_and_retry_each_dead_letter_once(client):
         assert sum(steps) == 1
     assert asyncio.run(retry_the_rest()) == ({"jobs": 2}, [])
     assert [job.value[:1] for job in fail_jobs(client, "workers", "jobs", 3)] == [b"a", b"b", b"c"]
+
+
+def test_a_transaction_that_hides_a_dead_letter_fails_a_list_and_a_retry(client, monkeypatch):
+    monkeypatch.setattr(transaction_waits, "WAIT_MS", 50)
+    with Admin(**client) as admin, Producer(transactional_id="stuck", **client) as stuck:
+        stuck.begin_transaction()
+        stuck.send_and_wait("jobs.failed", "open", partition=0)
+        [letter, *_] = admin.list_dead_letters("workers")
+        with Producer(**client) as plain:
+            plain.send_and_wait("jobs.failed", "d", partition=0, headers=letter.record.headers)
+        for read in (admin.list_dead_letters, admin.retry_dead_letters):
+            with pytest.raises(IncompleteReadError, match="transaction `stuck` hides"):
+                read("workers")
+        stuck.abort_transaction()
+        monkeypatch.setattr(transaction_waits, "WAIT_MS", 600_000)
+        assert [letter.record.value for letter in admin.list_dead_letters("workers")] == [b"d"]
 
 
 def test_a_retry_stops_at_a_letter_that_cannot_be_sent_and_keeps_its_progress(client):

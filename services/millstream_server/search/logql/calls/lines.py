@@ -7,7 +7,7 @@ from typing import NamedTuple
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.searching import failures_in, search
+from millstream_server.search.logql.calls.searching import check_complete, failures_in, search
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.log_entries import LogEntry, LogEntryRange, decode_entry
 
@@ -52,24 +52,23 @@ async def query_lines(
 
 async def sample_lines(
     context: QueryContext, query: LogQuery, times_ns: range, *, limit: int
-) -> LogLines:
+) -> list[LogEntry]:
     """Return the newest lines, but fewer than the limit if they are large. Raises ServiceError."""
     entries: list[LogEntry] = []
     if not times_ns:
-        return LogLines(entries, [])
+        return entries
     options = search_pb.SearchRequest(limit=limit, newest_first=True)
     times = LogEntryRange(times_ns.start, times_ns.stop, limit, backward=True)
-    progress = search_pb.SearchProgress()
     size_bytes = 0
     query = context.runnable(query)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         async for response in responses:
             entries += _entries_in(response)
-            progress = response.progress
             size_bytes += sum(len(hit.record.value) for hit in response.hits)
             if size_bytes > SAMPLE_MIB_MAX << 20:
+                check_complete(response.progress)
                 break
-    return LogLines(entries, failures_in(progress))
+    return entries
 
 
 async def follow_lines(

@@ -1,7 +1,6 @@
 """Runs the searches for lists of labels, values and series on the broker that received the call.
 
-Time ranges are widened to whole milliseconds. Each function also returns warnings about the
-partitions that it could not search, and raises ServiceError.
+Time ranges are widened to whole milliseconds. Each function raises ServiceError.
 """
 
 import asyncio
@@ -35,50 +34,48 @@ class IndexStats(msgspec.Struct, frozen=True):
 
 async def label_names(
     context: QueryContext, selector: LogQuery | None, times_ns: range
-) -> tuple[list[str], list[str]]:
+) -> list[str]:
     """Return the sorted label names of the selected streams, or of all streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_NAME)
-    totals, warnings = await listed(context, listing, [selector], times_ns)
-    return await _sorted(totals.items, str), warnings
+    totals = await listed(context, listing, [selector], times_ns)
+    return await _sorted(totals.items, str)
 
 
 async def label_values(
     context: QueryContext, name: str, selector: LogQuery | None, times_ns: range
-) -> tuple[list[str], list[str]]:
+) -> list[str]:
     """Return the sorted values of a label in the selected streams, or in all streams."""
     if name == TENANT_ID and context.has_tenant_label:
-        topics, warnings = await label_values(context, TOPIC, selector, times_ns)
-        return sorted(map(tenant_of_topic, topics)), warnings
+        topics = await label_values(context, TOPIC, selector, times_ns)
+        return sorted(map(tenant_of_topic, topics))
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_VALUE, label=name)
-    totals, warnings = await listed(context, listing, [selector], times_ns)
-    return await _sorted(totals.items, str), warnings
+    totals = await listed(context, listing, [selector], times_ns)
+    return await _sorted(totals.items, str)
 
 
 async def series(
     context: QueryContext, selectors: Collection[LogQuery], times_ns: range
-) -> tuple[list[dict[str, str]], list[str]]:
+) -> list[dict[str, str]]:
     """Return the labels of each stream that any selector matches, or of all streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_SERIES)
-    totals, warnings = await listed(context, listing, selectors or [None], times_ns)
-    return await _sorted(totals.items, msgspec.json.Decoder(dict[str, str]).decode), warnings
+    totals = await listed(context, listing, selectors or [None], times_ns)
+    return await _sorted(totals.items, msgspec.json.Decoder(dict[str, str]).decode)
 
 
 async def label_cardinalities(
     context: QueryContext, selector: LogQuery, times_ns: range
-) -> tuple[Counter[str], list[str]]:
+) -> Counter[str]:
     """Return the number of values that each label has in the selected streams."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_PAIR)
-    totals, warnings = await listed(context, listing, [selector], times_ns)
-    return Counter(await _sorted(totals.items, lambda pair: pair.partition("=")[0])), warnings
+    totals = await listed(context, listing, [selector], times_ns)
+    return Counter(await _sorted(totals.items, lambda pair: pair.partition("=")[0]))
 
 
-async def index_stats(
-    context: QueryContext, selector: LogQuery, times_ns: range
-) -> tuple[IndexStats, list[str]]:
+async def index_stats(context: QueryContext, selector: LogQuery, times_ns: range) -> IndexStats:
     """Count the selected streams, their lines, and the bytes of those lines."""
     listing = pb.StreamListing(item=pb.STREAM_ITEM_HASH)
-    totals, warnings = await listed(context, listing, [selector], times_ns)
-    return IndexStats(len(totals.items), totals.chunks, totals.size_bytes, totals.lines), warnings
+    totals = await listed(context, listing, [selector], times_ns)
+    return IndexStats(len(totals.items), totals.chunks, totals.size_bytes, totals.lines)
 
 
 async def listed(
@@ -86,19 +83,18 @@ async def listed(
     listing: pb.StreamListing,
     selectors: Iterable[LogQuery | None],
     times_ns: range,
-) -> tuple[StreamTotals, list[str]]:
+) -> StreamTotals:
     """Return the items of the streams that any selector matches."""
     totals = StreamTotals(listing)
-    warnings = []
     times_ms = covering_ms(times_ns)
     for selector in dict.fromkeys(selectors):
         query = selector or LogQuery(())
         if query.stages:  # A stage would keep a bare selector from using the summaries of streams.
             query = context.runnable(query)
-        warnings += await run_aggregation(context, query, times_ms, totals)
+        await run_aggregation(context, query, times_ms, totals)
         if totals.lines:
             context.matched_selectors.add(query.matchers)
-    return totals, list(dict.fromkeys(warnings))
+    return totals
 
 
 async def _sorted[T](items: Iterable[str], decode: Callable[[str], T]) -> list[T]:

@@ -15,7 +15,7 @@ async def list_line_patterns(
     """Return the patterns of all selected lines, and warnings. Raises ServiceError."""
     times_ms = covering_ms(times_ns)
     listing = LokiPatternListing(times_ms, step_ns // NANOS_PER_MS, context.searches.memory_bytes)
-    failures = await run_aggregation(context, selector, times_ms, listing)
+    await run_aggregation(context, selector, times_ms, listing)
     for _ in listing.finish():
         await asyncio.sleep(0)
-    return listing.patterns, failures + listing.warnings()
+    return listing.patterns, listing.warnings()

@@ -4,6 +4,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.fields.loki.streams import TOPIC
 from millstream_server.logs.fields.times.fine_time import NANOS_PER_MS
 from millstream_server.runtime.text.tenants import topic_of_tenant
@@ -16,7 +17,7 @@ from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.unreadable import is_unreadable_warning
 
-_FAILURES_MAX = 10
+_FAILURES_MAX = 3
 
 
 def scan_filter_of(query: LogQuery) -> str:
@@ -59,7 +60,8 @@ async def search(
     aggregation: Aggregation,
     options: pb.SearchRequest,
 ) -> AsyncGenerator[pb.SearchResponse]:
-    """Yield the responses of a search over the selected topics. Raises ServiceError."""
+    """Yield the responses of a search over the selected topics. Raises ServiceError, also if a
+    search that does not follow new lines ends as incomplete."""
     pattern, accepts_topic = topic_selection(context, query)
     request = pb.SearchRequest(topics=[pattern])
     request.MergeFrom(options)
@@ -68,6 +70,7 @@ async def search(
         scan_filter, request, context.caller, aggregation, times_ms, accepts_topic
     )
     notes: set[str] = set()
+    progress = pb.SearchProgress()
     async with aclosing(responses):
         async for response in responses:
             context.scan_notes.difference_update(notes)  # Further scans change their texts.
@@ -76,7 +79,10 @@ async def search(
             for policy in response.progress.removing_policies:
                 if policy.description not in context.policy_notes:
                     context.policy_notes.append(policy.description)
+            progress = response.progress
             yield response
+    if not options.follow:
+        check_complete(progress)
 
 
 async def run_aggregation(
@@ -84,18 +90,26 @@ async def run_aggregation(
     query: LogQuery,
     times_ms: range,
     aggregation: Aggregation,
-) -> list[str]:
-    """Pass the selected lines to an aggregation, and return the failures of partitions. Raises
-    ServiceError."""
+) -> None:
+    """Pass the selected lines to an aggregation. Raises ServiceError."""
     if not times_ms:
-        return []
-    progress = pb.SearchProgress()
+        return
     options = pb.SearchRequest(count=pb.SearchCounting())
     responses = search(context, query, (times_ms.start, times_ms.stop), aggregation, options)
     async with aclosing(responses):
-        async for response in responses:
-            progress = response.progress
-    return failures_in(progress)
+        async for _ in responses:
+            pass
+
+
+def check_complete(progress: pb.SearchProgress) -> None:
+    """Raise ServiceError if a partition could not be searched. Loki's clients would take a result
+    with a warning for a complete one."""
+    if failures := failures_in(progress):
+        raise ServiceError(
+            Reason.UNAVAILABLE,
+            f"a query does not evaluate partial data. {' '.join(failures)} If the query does not "
+            'need these topics, add a matcher such as topic="NAME" to its selector.',
+        )
 
 
 def failures_in(progress: pb.SearchProgress) -> list[str]:

@@ -6,7 +6,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import run_aggregation, without_tenant_matchers
 from millstream_server.search.logql.errors import LogQLError
@@ -40,7 +39,6 @@ SAMPLES_MAX = 2_000_000
 # Processing this many samples takes about a millisecond.
 _SAMPLES_PER_PAUSE = 4000
 _SERIES_COST = 10
-_LISTED_FAILURES_MAX = 3
 
 
 async def evaluate(context: QueryContext, query: MetricQuery, times_ns: range) -> Matrix | float:
@@ -135,15 +133,7 @@ async def _range_samples(
         return matrix
     for_workers = replace(node, query=without_tenant_matchers(context, node.query))
     totals = SampleTotals(for_workers, times_ns, summed, outer)
-    failures = await run_aggregation(context, node.query, totals.windows.times_ms, totals)
-    if failures:
-        raise ServiceError(
-            Reason.UNAVAILABLE,
-            "a metric query does not evaluate partial data. "
-            + " ".join(failures[:_LISTED_FAILURES_MAX])
-            + ' If the query does not need these topics, add a matcher such as topic="NAME" to '
-            "its selector.",
-        )
+    await run_aggregation(context, node.query, totals.windows.times_ms, totals)
     for _ in totals.write(matrix):
         await asyncio.sleep(0)
     if _shows_lines(node, matrix, len(times_ns)):

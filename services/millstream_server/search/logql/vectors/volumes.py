@@ -52,7 +52,7 @@ async def total_volumes(
         kept_labels=(*query.kept_labels, TOPIC) if by_tenant else query.kept_labels,
         with_item_bytes=True,
     )
-    totals, warnings = await lists.listed(context, listing, [query.selector], times_ns)
+    totals = await lists.listed(context, listing, [query.selector], times_ns)
     if query.target_labels:
         totals.items.pop(_NO_LABELS, None)
     matrix: Matrix = {}
@@ -62,7 +62,7 @@ async def total_volumes(
             labels = _with_tenant(labels, keeps_topic=TOPIC in query.kept_labels)
         matrix[tuple(labels.items())] = {times_ns.stop: totals.items[item]}
         await asyncio.sleep(0)
-    return matrix, warnings + _omissions(query, len(totals.items))
+    return matrix, _omissions(query, len(totals.items))
 
 
 async def volumes_over_time(
@@ -71,7 +71,7 @@ async def volumes_over_time(
     """Return the largest series, and warnings. Each sample has the bytes of the step before it,
     as far as that is within ``times_ns``. Raises LogQLError and ServiceError."""
     # A grouping would also apply to structured metadata, which is not a part of any stream.
-    names, warnings = await lists.label_names(context, query.selector, times_ns)
+    names = await lists.label_names(context, query.selector, times_ns)
     kept = set(query.kept_labels or names).intersection(names)
     if context.has_tenant_label and TENANT_ID in query.kept_labels:
         kept.add(TENANT_ID)
@@ -90,7 +90,7 @@ async def volumes_over_time(
     largest = heapq.nlargest(
         query.limit, sorted(matrix), lambda labels: sum(matrix[labels].values())
     )
-    return {labels: matrix[labels] for labels in largest}, warnings + _omissions(query, len(matrix))
+    return {labels: matrix[labels] for labels in largest}, _omissions(query, len(matrix))
 
 
 def _with_tenant(labels: dict[str, str], *, keeps_topic: bool) -> dict[str, str]:

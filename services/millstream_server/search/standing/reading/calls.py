@@ -8,7 +8,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from millstream_protocol.errors import ServiceError
+from millstream.shared.wording import incomplete_read
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
@@ -162,11 +163,12 @@ class StandingCalls:
             log = logs[partition.place]
             if log.error:
                 partition.failure = ReadFailure(log.message, self._now_ms(), partition.failure)
+            elif is_test and log.HasField("blocking"):
+                cause = self.leaders.blocking_message(partition.place, log)
+                message = incomplete_read("the test", [cause])
+                raise ServiceError(Reason.INVALID_TRANSACTION_STATE, message)
             else:
                 self._enqueue(self._progress.polled(partition, log, round_ms))
-                if is_test and log.HasField("blocking"):
-                    cause = self.leaders.blocking_message(partition.place, log)
-                    self._progress.warn(f"The test is incomplete: {cause}.", round_ms)
 
     def _enqueue(self, scans: Iterable[SharedScan]) -> None:
         for scan in scans:

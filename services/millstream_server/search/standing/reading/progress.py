@@ -121,11 +121,6 @@ class StandingProgress:
             partition.visible_ms = round_ms
         return self.extend(partition)
 
-    def warn(self, text: str, round_ms: int) -> None:
-        """Add a warning to every query."""
-        for reader in self._readers():
-            reader.warn(text, round_ms)
-
     def extend(self, partition: StandingPartition) -> list[SharedScan]:
         """Return the scans with which the queries reach the reported end of a partition."""
         log = partition.log

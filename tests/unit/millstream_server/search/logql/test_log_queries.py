@@ -188,9 +188,8 @@ async def test_matchers_and_tenants_select_topics(context_of, text, tenants, exp
 
 async def test_a_leader_that_cannot_parse_the_logql_fails_its_partition(context_of, monkeypatch):
     monkeypatch.setattr(scan, "compiled", lambda _: parse_query("("))
-    entries, [warning] = await ask(context_of(UnsealedLog(batches(pushed(0)))))
-    assert not entries
-    assert "logs:0" in warning
+    with pytest.raises(ServiceError, match="logs:0 could not be searched"):
+        await ask(context_of(UnsealedLog(batches(pushed(0)))))
 
 
 async def test_a_result_that_is_too_large_is_rejected(context_of, monkeypatch):

@@ -99,16 +99,16 @@ async def test_lists_have_exactly_the_selected_streams(
         selector, times = parse_log_query(text, may_match_all=True), times_ns(*borders)
         selected = [each for each in LINES[slice(*borders)] if accepts(*each[:2])]
         streams = [*map(dict, sorted({tuple(sorted(each[0].items())) for each in selected}))]
-        assert await lists.series(context, [selector], times) == (streams, [])
+        assert await lists.series(context, [selector], times) == streams
         names = sorted({name for labels in streams for name in labels})
-        assert await lists.label_names(context, selector, times) == (names, [])
+        assert await lists.label_names(context, selector, times) == names
         pods = sorted({labels["pod"] for labels in streams if "pod" in labels})
-        assert await lists.label_values(context, "pod", selector, times) == (pods, [])
-        stats, _ = await lists.index_stats(context, selector, times)
+        assert await lists.label_values(context, "pod", selector, times) == pods
+        stats = await lists.index_stats(context, selector, times)
         assert (stats.streams, stats.entries) == (len(streams), len(selected))
         assert stats.bytes == sum(len(each[1]) for each in selected)
         counts = Counter(name for name, _ in {pair for each in streams for pair in each.items()})
-        assert await lists.label_cardinalities(context, selector, times) == (counts, [])
+        assert await lists.label_cardinalities(context, selector, times) == counts
         sizes = Counter()
         for labels, line_text, _ in selected:
             sizes[(("service_name", labels["service_name"]),)] += len(line_text)
@@ -122,7 +122,7 @@ async def test_overlapping_selectors_list_each_series_once(logs) -> None:
     *parts, whole = (parse_log_query(f'{{pod=~"p[{each}]"}}') for each in (12, 23, 123))
     united = await lists.series(context, parts, times_ns())
     assert united == await lists.series(context, [whole], times_ns())
-    assert {labels["pod"] for labels in united[0]} == {"p1", "p2", "p3"}
+    assert {labels["pod"] for labels in united} == {"p1", "p2", "p3"}
 
 
 async def test_a_list_of_sealed_streams_reads_no_lines(logs, monkeypatch) -> None:
@@ -135,7 +135,7 @@ async def test_a_list_of_sealed_streams_reads_no_lines(logs, monkeypatch) -> Non
     monkeypatch.setattr(SealedFile, "read_groups", noting)
     logs["sealed"].restart_worker()
     context = context_of(logs["sealed"])
-    assert "pod" in (await lists.label_names(context, None, times_ns()))[0]
+    assert "pod" in await lists.label_names(context, None, times_ns())
     assert not columns
     await lists.label_names(context, None, times_ns(333, 555))
     assert columns
@@ -148,18 +148,13 @@ async def test_too_many_values_fail_only_the_list_that_has_them(logs, monkeypatc
     with pytest.raises(ServiceError, match=r"10 label values.*narrow the selector") as raised:
         await lists.label_values(context, "pod", None, times_ns())
     assert raised.value.reason is Reason.INVALID_REQUEST
-    assert (await lists.label_values(context, "app", None, times_ns()))[0] == [
-        "Shop",
-        "auth",
-        "shop",
-    ]
+    assert await lists.label_values(context, "app", None, times_ns()) == ["Shop", "auth", "shop"]
 
 
-async def test_a_list_warns_about_a_partition_that_it_could_not_search(logs, monkeypatch) -> None:
+async def test_a_list_fails_if_a_partition_could_not_be_searched(logs, monkeypatch) -> None:
     async def fail(_partition, _request):
         raise ServiceError(Reason.UNAVAILABLE, "no leader")
 
     monkeypatch.setattr(logs["sealed"], "search_chunk", fail)
-    names, [warning] = await lists.label_names(context_of(logs["sealed"]), None, times_ns())
-    assert not names
-    assert "logs:0" in warning
+    with pytest.raises(ServiceError, match="logs:0 could not be searched completely: no leader"):
+        await lists.label_names(context_of(logs["sealed"]), None, times_ns())

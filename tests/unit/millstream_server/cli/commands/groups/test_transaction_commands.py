@@ -3,6 +3,7 @@
 import json
 import shlex
 import time
+from functools import partial
 from typing import NamedTuple
 
 import pytest
@@ -24,6 +25,7 @@ from millstream_server.broker.replicas import transaction_waits
 from millstream_server.cli.commands.records import transaction_notes
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.main import main
+from tests.cluster.loki_queries import get
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -153,6 +155,21 @@ def test_a_search_behind_an_open_transaction_is_incomplete(operator, producer, n
     producer.commit_transaction()
     operator.wait_for_markers(name)
     assert operator.words(f"search {name} --count") == ["3"]
+
+
+def test_a_transaction_fails_loki_and_alert_test(operator, producer, name):
+    cause, selector = f"transaction `{name}` hides", f'{{topic="{name}"}}'
+    ask = partial(get, operator.cluster.bootstrap_servers, query=selector)
+    for route in ("query_range", "labels", "detected_fields"):
+        reply = ask(route)
+        assert (reply.status, cause in reply.text) == (503, True), reply.text
+    rule_test = f"alert test draft {name} --above 2 --since 10m"
+    result = operator.run(rule_test)
+    assert (bool(result.code), result.out, cause in result.err) == (True, "", True)
+    producer.commit_transaction()
+    operator.wait_for_markers(name)
+    assert sorted(ask("query_range").lines) == ["committed", "open", "plain"]
+    assert operator.json(rule_test)["peakValue"] == 3
 
 
 def test_a_group_shows_its_pending_offsets_and_leads_to_their_transaction(operator, producer, name):
