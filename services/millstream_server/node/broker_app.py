@@ -442,6 +442,7 @@ class BrokerApp:
                 cluster=self._cluster,
                 authorizer=authorizer,
                 search=self.search.context,
+                run_in_worker=self.search.workers.run,
                 state_log=InternalLog(ALERT_STATE_TOPIC, self.replicas, self.appender),
                 history_log=InternalLog(ALERT_HISTORY_TOPIC, self.replicas, self.appender),
                 stub=self._peers.alert_stub,

@@ -10,6 +10,7 @@ from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
 from millstream_server.schemas.decoding.registry import KnownSchemas, RegistryNeeded, Schemas
+from millstream_server.schemas.decoding.versions.resolver import histories_of
 from millstream_server.search.results.decoded_parts import decoded_parts_of
 from millstream_server.search.results.split_pieces import examine_split_lines
 from millstream_server.search.scan.batches.source import BatchSource
@@ -66,6 +67,8 @@ def _result_of(task: pb.ScanTask, schemas: Schemas) -> pb.ScanResult:
         return pb.ScanResult(findings=examine_split_lines(task))
     if task.HasField("record"):
         return pb.ScanResult(decoded=decoded_parts_of(task.record, schemas))
+    if task.HasField("compared"):
+        return pb.ScanResult(dropped_fields=histories_of(schemas.current).dropped(task.compared))
     if task.bundled:
         return pb.ScanResult(bundled=_run_bundle(task.bundled, schemas))
     return _TimedScan(task, schemas, HitCutoff()).finish()

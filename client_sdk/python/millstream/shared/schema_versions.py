@@ -30,6 +30,11 @@ def main_subject(topic: str, *, is_key: bool) -> str:
     return f"{topic}-key" if is_key else f"{topic}-value"
 
 
+def topic_of(subject: str) -> str:
+    """Return a subject's topic under TopicNameStrategy or TopicRecordNameStrategy."""
+    return subject.rpartition("-")[0]
+
+
 def subject_of(topic: str, versions: Iterable[tuple[str, Version]], *, is_key: bool) -> str:
     """Choose the subject in which a record's schema evolves, given the versions that have this
     schema. It is one of the topic's own if possible, or else the first that had the schema."""
@@ -37,7 +42,7 @@ def subject_of(topic: str, versions: Iterable[tuple[str, Version]], *, is_key: b
 
     def preference(named: tuple[str, Version]) -> tuple[bool, bool, int, str]:
         name, version = named
-        return name != main, name.rpartition("-")[0] != topic, version.registered_ms, name
+        return name != main, topic_of(name) != topic, version.registered_ms, name
 
     chosen = min(versions, key=preference, default=None)
     return chosen[0] if chosen else main

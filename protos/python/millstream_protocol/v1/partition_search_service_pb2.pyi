@@ -2088,6 +2088,7 @@ class ScanTask(_message.Message):
     BUNDLED_FIELD_NUMBER: _builtins.int
     SCHEMA_REVISION_FIELD_NUMBER: _builtins.int
     SCHEMA_REGISTRY_FIELD_NUMBER: _builtins.int
+    COMPARED_FIELD_NUMBER: _builtins.int
     schema_revision: _builtins.int
     """The revision of the schema registry in the broker's image. In a bundle, only the outer task has it."""
     schema_registry: _builtins.bytes
@@ -2120,6 +2121,10 @@ class ScanTask(_message.Message):
     def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanTask]:
         """Instead of the other fields: chunks of one search, or of one round of alerts."""
 
+    @_builtins.property
+    def compared(self) -> Global___ComparedVersions:
+        """Instead of a source: the versions of a schema that the worker compares."""
+
     def __init__(
         self,
         *,
@@ -2132,16 +2137,59 @@ class ScanTask(_message.Message):
         bundled: _abc.Iterable[Global___ScanTask] | None = ...,
         schema_revision: _builtins.int = ...,
         schema_registry: _builtins.bytes = ...,
+        compared: Global___ComparedVersions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "record", b"record", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "compared", b"compared", "record", b"record", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "bundled", b"bundled", "record", b"record", "request", b"request", "schema_registry", b"schema_registry", "schema_revision", b"schema_revision", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "bundled", b"bundled", "compared", b"compared", "record", b"record", "request", b"request", "schema_registry", b"schema_registry", "schema_revision", b"schema_revision", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed", "archived", "split_lines", "record"]  # noqa: Y015
     _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_source) -> _WhichOneofReturnType_source | None: ...
 
 Global___ScanTask: _TypeAlias = ScanTask  # noqa: Y015
+
+@_typing.final
+class ComparedVersions(_message.Message):
+    """Asks which of some fields the latest version of a schema has dropped."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    IS_KEY_FIELD_NUMBER: _builtins.int
+    EARLIER_IDS_FIELD_NUMBER: _builtins.int
+    LATEST_ID_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """The topic whose records have the schema."""
+    is_key: _builtins.bool
+    """True for a schema of keys."""
+    latest_id: _builtins.int
+    """The latest version."""
+    @_builtins.property
+    def earlier_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The versions in which a field may have existed, oldest first."""
+
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The paths of the fields within a key or a value."""
+
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        is_key: _builtins.bool = ...,
+        earlier_ids: _abc.Iterable[_builtins.int] | None = ...,
+        latest_id: _builtins.int = ...,
+        fields: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["earlier_ids", b"earlier_ids", "fields", b"fields", "is_key", b"is_key", "latest_id", b"latest_id", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ComparedVersions: _TypeAlias = ComparedVersions  # noqa: Y015
 
 @_typing.final
 class ArchivedSegmentSource(_message.Message):
@@ -2286,6 +2334,7 @@ class ScanResult(_message.Message):
     MISSING_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     DECODED_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELDS_FIELD_NUMBER: _builtins.int
     NEEDS_REFRESH_FIELD_NUMBER: _builtins.int
     INDEX_ERROR_FIELD_NUMBER: _builtins.int
     BUNDLED_FIELD_NUMBER: _builtins.int
@@ -2319,6 +2368,10 @@ class ScanResult(_message.Message):
         """The result for `ScanTask.record`. It has only the decoded parts."""
 
     @_builtins.property
+    def dropped_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The result for `ScanTask.compared`."""
+
+    @_builtins.property
     def bundled(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanResult]:
         """The results for `ScanTask.bundled`, in order. If the time ran out, the last tasks have none."""
 
@@ -2334,6 +2387,7 @@ class ScanResult(_message.Message):
         missing: Global___CacheMiss | None = ...,
         findings: Global___SplitLineFindings | None = ...,
         decoded: _search_service_pb2.SearchHit | None = ...,
+        dropped_fields: _abc.Iterable[_builtins.str] | None = ...,
         needs_refresh: _builtins.bool = ...,
         index_error: _builtins.str = ...,
         bundled: _abc.Iterable[Global___ScanResult] | None = ...,
@@ -2343,7 +2397,7 @@ class ScanResult(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["decoded", b"decoded", "findings", b"findings", "missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "decoded", b"decoded", "findings", b"findings", "index_error", b"index_error", "met_unknown_schema", b"met_unknown_schema", "missing", b"missing", "needs_refresh", b"needs_refresh", "needs_registry", b"needs_registry", "outcome", b"outcome", "plain_groups", b"plain_groups", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bundled", b"bundled", "decoded", b"decoded", "dropped_fields", b"dropped_fields", "findings", b"findings", "index_error", b"index_error", "met_unknown_schema", b"met_unknown_schema", "missing", b"missing", "needs_refresh", b"needs_refresh", "needs_registry", b"needs_registry", "outcome", b"outcome", "plain_groups", b"plain_groups", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing", "findings", "decoded"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015

@@ -141,6 +141,7 @@ class RuleMachine:
         #: The fields that seem to have disappeared with a parser.
         self.lost_fields: list[str] = []
         self._lost_field: WindowGap | None = None
+        self._dropped_field: WindowGap | None = None
         self._rejection: WindowGap | None = None
 
     @property
@@ -240,6 +241,17 @@ class RuleMachine:
             "the rule"
         )
         self._lost_field = WindowGap("no_field", message) if lost else None
+
+    def note_dropped_fields(self, topics: Mapping[str, str]) -> None:
+        """Take note of the rule's fields that a new version of a schema lacks, each with its topic.
+        They have the same effect as those that have disappeared with a parser."""
+        self._dropped_field = None
+        if topics:
+            message = (
+                f"the schema of {listed_as_code(sorted(set(topics.values())))} no longer has "
+                f"{listed_as_code(sorted(topics))}; restore the field, or change the rule"
+            )
+            self._dropped_field = WindowGap("no_field", message)
 
     def note_rejection(self, reason: str, now_ms: int) -> None:
         """Take note of why a partition rejects lines, if it does. Senders are retrying them."""
@@ -469,7 +481,8 @@ class RuleMachine:
 
     def _window(self, values: RuleValues, end_ms: int) -> QueryWindow:
         window = self._condition.window(values, end_ms)
-        own = [gap for gap in (self._lost_topic, self._lost_field, self._rejection) if gap]
+        gaps = self._lost_topic, self._lost_field, self._dropped_field, self._rejection
+        own = [gap for gap in gaps if gap]
         return replace(window, gaps=(*own, *window.gaps)) if own else window
 
     def _aligned(self, time_ms: int) -> int:

@@ -1,6 +1,6 @@
 """The parts of a broker that the evaluation of alerts uses."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from random import Random
 from typing import Protocol
 
@@ -14,6 +14,7 @@ from millstream.v1.queue_service_pb2 import ListQueuesResponse
 from millstream_metadata.image import ALERT_STATE_TOPIC, Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1.partition_search_service_pb2 import ScanResult, ScanTask
 from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.identity import NodeIdentity
@@ -65,6 +66,8 @@ class AlertContext(Struct, frozen=True, kw_only=True):
     cluster: NodePlane
     authorizer: Authorizer
     search: SearchContext
+    #: Passes a task to a search worker. Raises ServiceError.
+    run_in_worker: Callable[[ScanTask], Awaitable[ScanResult]]
     state_log: LocalLog
     history_log: LocalLog
     #: Returns the stub of the broker with a node id. Raises ServiceError.

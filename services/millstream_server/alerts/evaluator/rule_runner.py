@@ -13,6 +13,7 @@ from millstream_server.alerts.decisions.arrival_warnings import ArrivalWarning, 
 from millstream_server.alerts.decisions.machine import RuleMachine, internal_error
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.dropped_fields import DroppedFields
 from millstream_server.alerts.evaluator.field_lookup import FieldLookup
 from millstream_server.alerts.owners import expiry_warning, owner_caller
 from millstream_server.cluster.topic_scope import Scope
@@ -59,6 +60,7 @@ class RuleRunner:
         # The reader of the last decision. It is replaced whenever the lines are counted again.
         self._reader: QueryReader | None = None
         self._lookup = FieldLookup(context.search)
+        self._dropped = DroppedFields(context.run_in_worker)
         self._task: asyncio.Task[None] | None = None
         #: The topics that the rule selects and that its owner may read, as of ``_image``.
         self.readable: set[str] = set()
@@ -222,6 +224,11 @@ class RuleRunner:
     ) -> None:
         machine = self.machine
         rule = self.machine.state.rule
+        if series.reader is not None:
+            registry = self._context.cluster.image.schemas
+            needed = series.reader.diagnosis.needed_fields
+            await self._dropped.update(registry, self.readable, needed, rule.updated_ms)
+            machine.note_dropped_fields(self._dropped.topics)
         machine.note_rejection(series.rejection, now_ms)
         reader = series.reader
         if reader is not self._reader:

@@ -166,6 +166,11 @@ class FieldDiagnosis:
         return [probe for need, probe in self._probes.items() if need.shown_name == name][-1]
 
     @property
+    def needed_fields(self) -> set[str]:
+        """The fields that some line must have."""
+        return {need.shown_name for need in self._probes}
+
+    @property
     def unseen_fields(self) -> set[str]:
         """The needed fields that no line has had so far."""
         probes = self._probes.items()

@@ -316,3 +316,45 @@ def test_a_stored_drop_follows_renames_only_after_its_condition_is_written_again
     assert not follows_renames(drop, None, Image(metadata_version=17))
     assert not follows_renames(Policy(topics=["b"], where=drop.where, drop={}), stored, image)
     assert follows_renames(Policy(where="total>1", drop={}), stored, image)
+
+
+def dropped_by_last(kind, schemas, fields):
+    events = Events()
+    *earlier, latest = (each.record.id for each in versions(events, kind, *schemas))
+    compared = pb.ComparedVersions(
+        topic="logs", earlier_ids=earlier, latest_id=latest, fields=fields
+    )
+    return histories.Histories(events.schemas().current).dropped(compared)
+
+
+def test_a_field_is_dropped_if_the_latest_version_lacks_it_under_all_its_names():
+    def version(*fields, item):
+        items = field("items", {"type": "array", "items": record("Item", *item)})
+        return record("R", items, *fields)
+
+    price, tags = field("price", "long"), field("tags", {"type": "map", "values": "string"})
+    schemas = [
+        version(field("a", "long"), field("x", "long"), tags, item=[price, field("n", "long")]),
+        version(field("b", "long", aliases=["a"]), field("y", "long", aliases=["x"]), item=[price]),
+        version(field("b", "long"), item=[price]),
+    ]
+    dropped = ["x", "y", "items.n", "tags.color"]
+    kept = ["a", "b", "items.price", "never", "price"]
+    assert dropped_by_last("AVRO", schemas, dropped + kept) == dropped
+
+
+def test_a_nested_protobuf_message_neither_hides_nor_feigns_a_dropped_field():
+    def version(order, item):
+        return (
+            f'syntax = "proto3"; message Item {{ {item} }} '
+            f"message Order {{ repeated Item items = 1; {order} }}"
+        )
+
+    schemas = [
+        version(
+            "int64 total = 2; int64 tax = 3; int64 old = 4;", "int64 total = 1; int64 tax = 2;"
+        ),
+        version("int64 tax = 3; int64 new = 4;", "int64 total = 1;"),
+    ]
+    fields = ["total", "tax", "items.tax", "items.total", "old"]
+    assert dropped_by_last("PROTOBUF", schemas, fields) == ["total", "items.tax"]

@@ -4,13 +4,19 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from millstream.shared.tables.shapes import NULL, Shape, Struct
+from millstream_protocol.v1.partition_search_service_pb2 import ComparedVersions
 from millstream_server.schemas.decoding import SchemaUse
 from millstream_server.schemas.decoding.registry import KnownSchemas
 from millstream_server.schemas.decoding.versions.edits import Edits, Root
 from millstream_server.schemas.decoding.versions.lineages import Lineages
-from millstream_server.schemas.decoding.versions.named_fields import NamedFields
+from millstream_server.schemas.decoding.versions.named_fields import NamedFields, loose
 from millstream_server.schemas.decoding.versions.outlines import may_rename, outlines_of
-from millstream_server.schemas.decoding.versions.planning import edits_for, unified_outline
+from millstream_server.schemas.decoding.versions.planning import (
+    edits_for,
+    has_field,
+    outermost,
+    unified_outline,
+)
 
 # More than the versions of one subject, which are read in a cycle.
 _OUTLINES_MAX = 16_384
@@ -34,15 +40,38 @@ class Histories:
     def edits(self, topic: str, use: SchemaUse, named: NamedFields) -> Mapping[Root, Edits]:
         """Return the edits for those types of a schema that need any."""
         registry = self._known.registry
-        if self._lineages.registry is not registry:
-            self._lineages = Lineages(registry)
         schema_id, _ = use
         if schema_id not in registry.schemas:  # A file from before a restore may name it.
             return {}
-        lineage = self._lineages.of(topic, use)
+        lineage = self._lineage(topic, use)
         if not self._has_renames(lineage):  # Then only the newest defaults matter.
             lineage = schema_id, lineage[-1]
         return self._edits(lineage, schema_id, named)
+
+    def dropped(self, compared: ComparedVersions) -> list[str]:
+        """Return the fields that an earlier version has, and that the latest lacks under all their
+        names."""
+        lineage = *compared.earlier_ids, compared.latest_id
+        whole = self._lineage(compared.topic, (compared.latest_id, compared.is_key))
+        connected = whole if self._has_renames(whole) else lineage
+        outlines = self._outlines(compared.latest_id)
+        is_only_type = len(outlines) == 1
+
+        def is_dropped(path: str, type_name: str) -> bool:
+            named = NamedFields(frozenset([loose(path)]))
+            unified = self._unified(connected, type_name, is_only_type, named)
+            *earlier, latest = self._types(lineage, type_name, is_only_type)
+            return not has_field(unified, latest, named) and any(
+                has_field(unified, own, named) for own in earlier
+            )
+
+        names = list(map(_type_name, outermost(outlines.values())))
+        return [path for path in compared.fields if any(is_dropped(path, each) for each in names)]
+
+    def _lineage(self, topic: str, use: SchemaUse) -> _Lineage:
+        if self._lineages.registry is not self._known.registry:
+            self._lineages = Lineages(self._known.registry)
+        return self._lineages.of(topic, use)
 
     def _new_edits(
         self, lineage: _Lineage, schema_id: int, named: NamedFields
@@ -58,13 +87,16 @@ class Histories:
     def _new_unified(
         self, lineage: _Lineage, type_name: str, is_only_type: bool, named: NamedFields
     ) -> Shape:
-        """Unify the types with a name. The only type of a schema may also have been renamed."""
+        return unified_outline(self._types(lineage, type_name, is_only_type), named)
+
+    def _types(self, lineage: _Lineage, type_name: str, is_only_type: bool) -> list[Shape]:
+        """Return each version's type with a name. A schema's only type may have any name."""
         versions = []
         for outlines in map(self._outlines, lineage):
             namesakes = (each for each in outlines.values() if _type_name(each) == type_name)
             other = next(iter(outlines.values())) if is_only_type and len(outlines) == 1 else NULL
             versions.append(next(namesakes, other))
-        return unified_outline(versions, named)
+        return versions
 
 
 def _type_name(outline: Shape) -> str:

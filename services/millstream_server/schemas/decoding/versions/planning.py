@@ -4,7 +4,7 @@ The outlines of all versions are unified as the columns of a table are, so both 
 of a field and on its default. Before that, each outline is reduced to the named fields.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache, reduce
 from itertools import groupby
@@ -82,6 +82,43 @@ def _pruner(names: set[str], *, keeps_parents: bool) -> Callable[[Shape], Shape]
     return prune
 
 
+def outermost(types: Collection[Shape]) -> list[Shape]:
+    """Return those types of a schema that are not just a part of another one."""
+    parts = set()
+    for field in _fields_in(types):
+        shape = field.shape
+        while isinstance(shape, List | Map):
+            shape = shape.item
+        if isinstance(shape, Struct) and shape.name:
+            parts.add(shape.name)
+    outer = [each for each in types if not (isinstance(each, Struct) and each.name in parts)]
+    return outer or list(types)
+
+
+def has_field(unified: Shape, own: Shape, named: NamedFields) -> bool:
+    """True if one version declares a named field, under any of its names."""
+    if named.is_empty:
+        return False
+    match unified, own:
+        case Struct(is_union=True), _:
+            branches = _members(unified, shapes.as_union(own))
+            return any(
+                source and has_field(field.shape, source.shape, named)
+                for _, field, source in branches
+            )
+        case Struct(), Struct():
+            return any(
+                named.names(name) or has_field(field.shape, source.shape, named.within(name))
+                for name, field, source in _members(unified, own)
+                if source
+            )
+        case List(), List():
+            return has_field(unified.item, own.item, named)
+        case Map(), Map():
+            return own.item == NULL or has_field(unified.item, own.item, named.within_any_key())
+    return False
+
+
 def edits_for(unified: Shape, own: Shape, named: NamedFields) -> Edits:
     """Return the edits for the values of one version, given its whole outline."""
     edits = tuple(_object_edits(unified, own, named, is_branch=False))
@@ -121,17 +158,22 @@ def _union_edits(unified: Struct, own: Struct, named: NamedFields) -> list[Objec
 def _member_edits(
     unified: Struct, own: Struct, named: NamedFields
 ) -> Iterator[tuple[str, MemberEdit]]:
+    for name, field, source in _members(unified, own):
+        inner = named.within(name)
+        is_parent = bool(inner.paths) and field.shape != NULL
+        # Paths at any depth also lead through the members that the record has.
+        if named.names(name) or is_parent or (name in own.by_name and inner.deep_paths):
+            edit = _member_edit(name, field, source, own.name, inner)
+            if edit != MemberEdit(name, name, None, ()):
+                yield name, edit
+
+
+def _members(unified: Struct, own: Struct) -> Iterator[tuple[str, Field, Field | None]]:
+    """Yield each name of each unified field, with that field, and with its source in a version."""
     for field in unified.fields:
         # A former name that a later version reuses stands for the later field.
         for name in field.name, *sorted(field.aliases.difference(unified.by_name)):
-            inner = named.within(name)
-            is_parent = bool(inner.paths) and field.shape != NULL
-            # Paths at any depth also lead through the members that the record has.
-            if named.names(name) or is_parent or (name in own.by_name and inner.deep_paths):
-                source = own.by_name.get(name) or shapes.counterpart(field, unified, own)
-                edit = _member_edit(name, field, source, own.name, inner)
-                if edit != MemberEdit(name, name, None, ()):
-                    yield name, edit
+            yield name, field, own.by_name.get(name) or shapes.counterpart(field, unified, own)
 
 
 def _member_edit(

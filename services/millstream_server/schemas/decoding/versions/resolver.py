@@ -40,7 +40,8 @@ class FieldResolver:
             if named.is_empty:
                 self._edits[use] = {}
             else:
-                self._edits[use] = _histories(self._schemas.current).edits(self._topic, use, named)
+                histories = histories_of(self._schemas.current)
+                self._edits[use] = histories.edits(self._topic, use, named)
         return self._edits[use]
 
     def applied(self, uses: Iterable[SchemaUse]) -> frozenset[Hashable]:
@@ -78,7 +79,7 @@ def _root_of(schema: RegisteredSchema, framed: Framed) -> Root:
 
 # A worker has one copy of the registry.
 @lru_cache(maxsize=1)
-def _histories(known: KnownSchemas) -> "Histories":
+def histories_of(known: KnownSchemas) -> "Histories":
     """Load the readers of schemas on first use."""
     from millstream_server.schemas.decoding.versions.histories import Histories
 

@@ -19,6 +19,7 @@ from millstream import (
     NewTopic,
     Parser,
     Producer,
+    Schema,
     UnknownTopicError,
 )
 from millstream.shared.units.formats import format_timestamp
@@ -31,6 +32,7 @@ from millstream_server.alerts.delivery.payloads.text import iso_time
 from millstream_server.alerts.evaluator import backtest, pattern_names, publisher, rule_runner, term
 from millstream_server.search.standing.arrivals import clocks
 from millstream_server.search.standing.arrivals import topic as arrivals
+from tests.fakes.schema_sources import field, record
 from tests.fakes.webhook import Webhook
 from tests.waiting import LIMIT_S, wait_until
 
@@ -360,6 +362,28 @@ def test_a_rule_that_loses_its_parser_fails_and_resolves_nothing(site, monkeypat
     assert site.evaluated("slow").state == "firing"
     assert len(site.webhook.accepted(kind="threshold")) == 1
     site.admin.delete_parser("own")
+
+
+def test_a_rule_fails_while_the_schema_lacks_its_field_under_all_names(site, monkeypatch):
+    def register(*fields):
+        schema = Schema(json.dumps(record("Order", field("id", "long"), *fields)))
+        site.admin.register_schema(f"{site.topic}-value", schema)
+
+    monkeypatch.setitem(machine._PATIENCE_MS, "no_field", 0)
+    register(field("amount", "long"))
+    site.create("large", "amount>500", above=0)
+    site.create("any", "id>0", above=0)
+    register(field("total", "long", aliases=["amount"]))
+    assert not site.evaluated("large", 500).error
+
+    register()
+    failure = site.received(rule="large", kind="error")
+    assert f"the schema of `{site.topic}` no longer has `amount`" in failure["summary"]
+    assert site.evaluated("large").state == "failing"
+    assert not site.evaluated("any").error
+
+    register(field("total", "long", default=0))
+    site.received(rule="large", kind="error", status="resolved")
 
 
 @pytest.mark.parametrize("has_lines", [True, False])
