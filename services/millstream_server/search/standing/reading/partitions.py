@@ -40,6 +40,8 @@ class StandingPartition:
         self.timely = range(0)
         #: The parsers with which all queries have read the partition.
         self.parsers = NO_PARSERS
+        #: The latest versions of the topic's subjects, with which all queries have resolved fields.
+        self.schemas: dict[str, int] = {}
         #: True if all queries have counted the partition's spans at their ends.
         self.has_spans = False
         #: The software version of the last known leader, on which signatures depend.

@@ -192,14 +192,14 @@ class StandingProgress:
                 self._reset(name)
 
     def _reload_changed_topics(self, selection: TopicSelection) -> None:
-        """A changed parser also applies to the lines that have already been counted, and so does
-        the discovery that a topic has spans."""
+        """A changed parser also applies to the lines that have already been counted, and so do
+        a new version of a schema, and the discovery that a topic has spans."""
         for partition in self.partitions.values():
             parsers = selection.parsers_of(partition.place.topic)
             has_spans = selection.has_spans(partition.place.topic)
-            if parsers != partition.parsers or has_spans != partition.has_spans:
-                partition.parsers = parsers
-                partition.has_spans = has_spans
+            reading = parsers, selection.schemas_of(partition.place.topic), has_spans
+            if reading != (partition.parsers, partition.schemas, partition.has_spans):
+                partition.parsers, partition.schemas, partition.has_spans = reading
                 self._reset_readers_of(partition)
 
     def _reload_signatures(self, image: Image) -> None:
@@ -249,6 +249,7 @@ class StandingProgress:
             arrivals = self.arrivals.setdefault(topic.topic_id, unknown)
             self.partitions[key] = StandingPartition(topic.name, *key, arrivals)
             self.partitions[key].parsers = selection.parsers_of(topic.name)
+            self.partitions[key].schemas = selection.schemas_of(topic.name)
             self.partitions[key].has_spans = selection.has_spans(topic.name)
             version = _leader_version(selection.image, self.partitions[key].place)
             self.partitions[key].leader_version = version

@@ -1,8 +1,9 @@
 """Selects the topics that a standing query may read. No I/O."""
 
 from collections.abc import Sequence
-from functools import cache
+from functools import cache, cached_property
 
+from millstream.shared.schema_versions import topic_of
 from millstream_metadata.image import Image, TopicState
 from millstream_server.cluster.topic_scope import Scope, names_topic
 from millstream_server.logs.parsers.topic_parsers import parsers_for
@@ -26,6 +27,18 @@ class TopicSelection:
         #: Returns whether the spans of a topic count at their ends, given its name.
         self.has_spans = cache(log_topics.receives_traces)
         self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
+
+    def schemas_of(self, topic: str) -> dict[str, int]:
+        """Return the id of the latest version in each of a topic's subjects."""
+        return self._latest_ids.get(topic, {})
+
+    @cached_property
+    def _latest_ids(self) -> dict[str, dict[str, int]]:
+        ids: dict[str, dict[str, int]] = {}
+        for name, subject in self.image.schemas.subjects.items():
+            live = (each.id for each in reversed(subject.versions) if not each.deleted)
+            ids.setdefault(topic_of(name), {})[name] = next(live, 0)
+        return ids
 
     def select(
         self, entries: Sequence[str], access: Access

@@ -22,6 +22,7 @@ from millstream import (
     Schema,
     UnknownTopicError,
 )
+from millstream.record.schema_ids import prefix
 from millstream.shared.units.formats import format_timestamp
 from millstream.testing import Cluster
 from millstream.v1 import alert_service_pb2 as pb
@@ -384,6 +385,21 @@ def test_a_rule_fails_while_the_schema_lacks_its_field_under_all_names(site, mon
 
     register(field("total", "long", default=0))
     site.received(rule="large", kind="error", status="resolved")
+
+
+def test_a_new_default_also_applies_to_the_records_that_a_rule_has_counted(site):
+    def register(currency):
+        fields = field("id", "long"), field("currency", "string", default=currency)
+        schema = Schema(json.dumps(record("Order", *fields[: 2 if currency else 1])))
+        return site.admin.register_schema(f"{site.topic}-value", schema).version.id
+
+    site.producer.send_and_wait(site.topic, prefix(register(None)) + b"\x02")
+    register("USD")
+    site.create("euros", "currency=EUR", above=0)
+    site.create("dollars", "currency=USD", above=0)
+    site.received(rule="dollars", status="firing")
+    register("EUR")
+    assert site.received(rule="euros", status="firing")["value"] == 1
 
 
 @pytest.mark.parametrize("has_lines", [True, False])
