@@ -524,6 +524,8 @@ class _Parser:
         """Return a condition that treats mentions and letter case as its position demands."""
         if isinstance(term, ValueTerm) and not self.ignores_case:
             term = term.exact_in_events()
+        if isinstance(term, ValueTerm) and self.mentions is Mentions.SEARCH:
+            term = term.seeing_displaced()
         is_negated = self._negations % 2 == 1
         self.has_negated_fields |= is_negated
         return term.seeing(mentions=self.mentions.are_seen_by(term, is_negated=is_negated))

@@ -80,6 +80,8 @@ class FieldTerm(Term):
 class ValueTerm(FieldTerm):
     """Matches if its test accepts any text of a field."""
 
+    #: True if a value that a guessed wrapper has displaced can satisfy the term.
+    with_displaced = False
     #: Takes the place of ``text_test`` in events, and accepts only some of its texts.
     _event_test: TextTest | None = None
 
@@ -90,6 +92,12 @@ class ValueTerm(FieldTerm):
     @property
     def depends_on_kind(self) -> bool:
         return self._event_test is not None
+
+    def seeing_displaced(self) -> Self:
+        """Return the same condition, except that it also compares displaced values."""
+        term = copy(self)
+        term.with_displaced = True
+        return term
 
     def exact_in_events(self) -> Self:
         """Return the same condition, except that letter case matters in events."""
@@ -120,7 +128,9 @@ class ValueTerm(FieldTerm):
         return verdict
 
     def decide_occurrences(self, table: "FieldOccurrences") -> MatchVerdict:
-        matches = table.accepted_by(self.text_test, with_mentions=self.with_mentions)
+        matches = table.accepted_by(
+            self.text_test, with_mentions=self.with_mentions, with_displaced=self.with_displaced
+        )
         return MatchVerdict(matches, matches | table.is_unread)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
@@ -145,7 +155,9 @@ class ValueTerm(FieldTerm):
         return ((line.is_event and self._event_test) or self.text_test).accepts
 
     def _texts(self, line: ParsedLine) -> list[str]:
-        return self.field.read(line).texts(with_mentions=self.with_mentions)
+        return self.field.read(line).texts(
+            with_mentions=self.with_mentions, with_displaced=self.with_displaced
+        )
 
 
 class OwnValueTerm(FieldTerm):

@@ -30,4 +30,6 @@ class HasMember(Equals):
         return iter(())
 
     def _texts(self, line: ParsedLine) -> list[str]:
-        return texts_at_any_depth(self.field, line, with_mentions=self.with_mentions)
+        return texts_at_any_depth(
+            self.field, line, with_mentions=self.with_mentions, with_displaced=self.with_displaced
+        )

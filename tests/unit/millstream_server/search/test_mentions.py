@@ -98,6 +98,45 @@ def test_the_service_of_a_quoted_line_does_not_depend_on_its_words(text):
     assert not readings_matching("service=sshd", json.dumps(line))
 
 
+@pytest.mark.parametrize(
+    "query", ["service=cart", "service=ca*", "service~^c", '"service": "cart"']
+)
+@pytest.mark.parametrize(
+    ("value", "headers"),
+    [
+        ("payment | declined", [("service", b"cart")]),
+        ('{"message":"payment | declined"}', [("service", b"cart")]),
+        ("Jan  1 10:00:02 web1 cart[7]: payment | declined", ()),
+        ("cart-1  | payment | declined", ()),
+    ],
+)
+def test_a_search_finds_a_service_that_a_guessed_wrapper_displaces_but_a_drop_does_not(
+    query, value, headers
+):
+    assert readings_matching(query, value, headers) == {"SEARCH", "EVERYWHERE", "EITHER"}
+    assert readings_matching(f"NOT ({query})", value, headers) == {"NOWHERE", "EITHER"}
+
+
+async def test_every_tier_finds_a_line_by_its_header_and_by_the_prefix_of_compose(tmp_path):
+    values = [b"payment | declined", b"web-1  | calling service=db", b'{"service":"db"}', b"paid"]
+    contents = [(None, value, [("service", b"cart")]) for value in values * 50]
+    for log in logs_in_all_tiers(tmp_path, contents, Events()):
+        for query, kinds in {
+            "service=cart": {0, 1, 3},
+            "service!=cart": {2},
+            "service=web": {1},
+            "service=db": {2},
+            "service===cart": {3},
+            "mentions=<both> service=cart": {3},
+            "mentions=<either> service!=cart": {0, 1, 2},
+        }.items():
+            expected = [at for at in range(len(contents)) if at % 4 in kinds]
+            hits = (await log.search(query, limit=1000)).hits
+            assert [hit.record.offset for hit in hits] == expected, query
+            [found] = (await log.search(query, count={})).counts
+            assert found.count == len(expected), query
+
+
 async def test_a_count_of_errors_ignores_a_mentioned_status_in_every_tier(tmp_path):
     values = [b'{"status":200,"message":"retried after status=502"}', b'{"status":502}'] * 100
     for log in logs_in_all_tiers(tmp_path, [(None, value, []) for value in values], Events()):

@@ -105,12 +105,18 @@ class Role(IntEnum):
     VARIANT = auto()
     #: A value that the line only talks about. Only policies and erasures see it.
     MENTION = auto()
+    #: The value that would be the own one without a guessed wrapper, such as the header
+    #: ``service=cart`` of ``payment | declined``. A search compares it like a variant. For policies
+    #: and erasures it is a mention, so that it never gets a line dropped.
+    DISPLACED = auto()
 
 
 class LayerTraits(NamedTuple):
     """The properties of a layer's format that affect precedence. ``Format`` explains some."""
 
     is_wrapper: bool
+    #: Ordinary text, such as ``payment | declined``, may have this wrapper's format by chance.
+    is_guessed: bool
     is_parser: bool
     #: The layer is a JSON object, perhaps that of a wrapper.
     is_object: bool
@@ -134,6 +140,7 @@ def traits_of(row: Format) -> LayerTraits:
     """Return the traits of the layers of a format."""
     return LayerTraits(
         row.is_wrapper,
+        row.name == "compose",
         type(row) is ParserFormat,
         is_object(row),
         row is LOGFMT,

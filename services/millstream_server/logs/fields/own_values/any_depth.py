@@ -12,9 +12,11 @@ from millstream_server.logs.fields.own_values.line_field import LineField
 from millstream_server.logs.formats.rows import ParserFormat
 
 
-def texts_at_any_depth(field: LineField, line: ParsedLine, *, with_mentions: bool) -> list[str]:
+def texts_at_any_depth(
+    field: LineField, line: ParsedLine, *, with_mentions: bool, with_displaced: bool
+) -> list[str]:
     """Return ``LineValues.texts`` for a field, and the texts of deeper members with its name."""
-    texts = field.read(line).texts(with_mentions=with_mentions)
+    texts = field.read(line).texts(with_mentions=with_mentions, with_displaced=with_displaced)
     members = Counter(_member_texts(field.name, line))
     if not with_mentions:  # The field's own occurrences count only as their roles allow.
         members -= Counter(

@@ -13,6 +13,7 @@ Sealed segments store the results. After a change, follow the steps in ``version
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
+from itertools import takewhile
 
 from millstream_server.logs.fields.extraction.locations import (
     PAIR_SOURCES,
@@ -66,6 +67,8 @@ def roles_of(name: str, shape: LineShape, locations: frozenset[FieldLocation]) -
     level = _level_location(name, shape, found)
     own = [level] if level else _own_locations(name, shape, found)
     roles = {location: _role_beside(own[0], location) for location in own}
+    for location in _displaced(shape, found):
+        roles.setdefault(location, Role.DISPLACED)
     for location in found:
         if location not in roles and location.source is not Source.LAYER_LEVEL:
             roles[location] = Role.VARIANT if _is_variant(location, level) else Role.MENTION
@@ -277,6 +280,18 @@ def _role_beside(first: FieldLocation, location: FieldLocation) -> Role:
     ):
         return Role.OWN
     return Role.MENTION if location.source in PAIR_SOURCES else Role.VARIANT
+
+
+def _displaced(shape: LineShape, locations: Sequence[FieldLocation]) -> list[FieldLocation]:
+    """Return the locations that only guessed wrappers precede, other than pairs."""
+    values = [location for location in locations if location.kind is Kind.SCALAR]
+    guesses = list(takewhile(lambda location: _is_guessed(shape, location), values))
+    following = values[1 : len(guesses) + 1]
+    return [location for location in following if location.source not in PAIR_SOURCES]
+
+
+def _is_guessed(shape: LineShape, location: FieldLocation) -> bool:
+    return location.source is Source.LAYER and shape.layers[location.depth].is_guessed
 
 
 def _is_variant(location: FieldLocation, level: FieldLocation | None) -> bool:

@@ -77,17 +77,22 @@ class LineValues:
         """The first of ``own_texts``, unless the value is null."""
         return own_text(*self.own[0]) if self.own and self.own[0][1] is not None else None
 
-    def found(self, *, with_mentions: bool) -> list[Occurrence]:
+    def found(self, *, with_mentions: bool, with_displaced: bool = False) -> list[Occurrence]:
         """Return the occurrences that a condition sees."""
         return [
             (location, value)
             for location, value in self.occurrences
-            if is_seen(location, self._roles.get(location), with_mentions=with_mentions)
+            if is_seen(
+                location,
+                self._roles.get(location),
+                with_mentions=with_mentions,
+                with_displaced=with_displaced,
+            )
         ]
 
-    def texts(self, *, with_mentions: bool) -> list[str]:
+    def texts(self, *, with_mentions: bool, with_displaced: bool = False) -> list[str]:
         """Return every text that a condition compares."""
-        found = self.found(with_mentions=with_mentions)
+        found = self.found(with_mentions=with_mentions, with_displaced=with_displaced)
         texts = [as_text(value) for location, value in found if location.kind is not Kind.OBJECT]
         # Readers do not see a line break at the end of a value.
         return texts + [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
@@ -107,10 +112,14 @@ def own_text(location: FieldLocation, value: Any) -> str:
     return as_text(value) if location.rank is None else standard_name(location.rank)
 
 
-def is_seen(location: FieldLocation, role: Role | None, *, with_mentions: bool) -> bool:
+def is_seen(
+    location: FieldLocation, role: Role | None, *, with_mentions: bool, with_displaced: bool = False
+) -> bool:
     """True if conditions on texts, and ``field=*``, see the values at a location."""
     if role is None or location.source is Source.LAYER_LEVEL:
         return False
+    if role is Role.DISPLACED:
+        return with_mentions or with_displaced
     return with_mentions or role is not Role.MENTION
 
 

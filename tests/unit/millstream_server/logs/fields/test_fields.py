@@ -89,7 +89,7 @@ def test_a_field_of_the_line_overrides_the_header_of_a_collector():
 
 
 @pytest.mark.parametrize(
-    "text", ["calling service=db host=db", "2026-01-31T12:00:00Z request failed: x"]
+    "text", ["calling service=db host=db", "name | price", "2026-01-31T12:00:00Z request failed: x"]
 )
 def test_a_sentence_does_not_override_the_header_of_a_collector(text):
     line = line_of(text, [("service", b"cart"), ("host", b"web")])

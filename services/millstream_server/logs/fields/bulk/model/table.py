@@ -167,10 +167,13 @@ class FieldOccurrences:
         is_found |= self._seen(with_mentions=True) & self.rows_with(is_level)[self.rows]
         return self.rows_with(is_found & self.where(lambda location, _: is_present(location)))
 
-    def accepted_by(self, test: TextTest, *, with_mentions: bool) -> Booleans:
+    def accepted_by(
+        self, test: TextTest, *, with_mentions: bool, with_displaced: bool = False
+    ) -> Booleans:
         """Return the lines in which a test accepts any of ``LineValues.texts``."""
         has_text = self.where(lambda location, _: location.kind is not Kind.OBJECT)
-        chosen = np.flatnonzero(has_text & self._seen(with_mentions=with_mentions))
+        is_compared = self._seen(with_mentions=with_mentions, with_displaced=with_displaced)
+        chosen = np.flatnonzero(has_text & is_compared)
         codes, texts = self.texts_at(chosen)
         is_accepted = accepted_texts(test, texts).copy()
         has_break = booleans_of(map(str.endswith, texts, repeat("\n")))
@@ -225,9 +228,11 @@ class FieldOccurrences:
             found[row].append((location, value))
         return [LineValues(occurrences, roles.get(row, {})) for row, occurrences in found.items()]
 
-    def _seen(self, *, with_mentions: bool) -> Booleans:
+    def _seen(self, *, with_mentions: bool, with_displaced: bool = False) -> Booleans:
         return self.where(
-            lambda location, role: is_seen(location, role, with_mentions=with_mentions)
+            lambda location, role: is_seen(
+                location, role, with_mentions=with_mentions, with_displaced=with_displaced
+            )
         )
 
     def _reduced(
