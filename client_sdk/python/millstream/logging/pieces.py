@@ -50,14 +50,23 @@ def split_line(line: bytes, bytes_max: int, split_id: str) -> list[bytes]:
 
 def whole_line(pieces: Iterable[bytes], split_ids: Sequence[str]) -> bytes:
     """Reverse ``split_line``, given the ids in the pieces' headers. If pieces are missing, the
-    result still has all text of the others."""
-    text = b"".join(pieces)
+    result still has all text of the others. A line that was sent again is returned again."""
     ids = "|".join(split_ids)
-    pattern = rf"{re.escape(MARK)}\(({'|'.join(Removed)}) \d+ of (?:{ids})\)"
+    pattern = rf"{re.escape(MARK)}\(({'|'.join(Removed)}) \d+ of (?:{ids})\)".encode()
+    attempts: list[list[bytes]] = []
+    for piece in pieces:
+        if not attempts or (piece == attempts[0][0] and re.search(pattern, piece)):
+            attempts.append([])
+        attempts[-1].append(piece)
+    return b"".join(_restored(b"".join(attempt), pattern) for attempt in attempts)
+
+
+def _restored(text: bytes, mark_pattern: bytes) -> bytes:
+    """Move each removed text to the place of its mark."""
     # The first occurrence of a mark is the place of the text that follows the second.
     places: dict[bytes, re.Match[bytes]] = {}
     labels = []
-    for mark in re.finditer(pattern.encode(), text):
+    for mark in re.finditer(mark_pattern, text):
         if labels or places.setdefault(mark[0], mark) is not mark:
             labels.append(mark)
     if not labels:

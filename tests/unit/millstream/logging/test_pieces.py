@@ -57,6 +57,13 @@ def test_pieces_that_are_split_again_still_give_the_line():
     assert whole_line(smaller, [ID]) == line
 
 
+@pytest.mark.parametrize("stored", [1, 2, None])
+def test_a_line_that_was_sent_again_with_its_id_is_restored(stored):
+    line = json.dumps({"body": "x y " * 3_000, **FIELDS}).encode()
+    pieces = split(line)
+    assert whole_line([*pieces[:stored], *pieces], [ID]).endswith(line)
+
+
 def test_a_line_may_quote_the_pieces_of_another():
     other = split_line(json.dumps({"body": "x y " * 3_000}).encode(), 2_000, "0" * 16)
     split(json.dumps({"quoted": b"".join(other).decode()}).encode())
