@@ -127,6 +127,19 @@ def test_a_fast_sender_that_closes_at_once_loses_nothing(node, transport):
     assert values_of(node, f"fast{transport}", len(messages)) == messages
 
 
+def test_json_above_the_limit_of_the_topic_keeps_its_fields_and_its_text(node):
+    padding = "x y " * 2_000
+    message = f'<14>1 - web-1 shop - - - {{"body": "{padding}removed {padding}", "order": 4711}}'
+    with Admin(bootstrap_servers=node.address) as admin:
+        admin.alter_configs({"syslog": {"max.message.bytes": "2000"}})
+        try:
+            node.send("tcp", [message.encode()])
+            assert len(values_of(node, "order=4711 split_line=*", 1)) == 1
+            assert len(values_of(node, "removed split_line=*", 1)) == 1
+        finally:
+            admin.alter_configs({"syslog": {"max.message.bytes": str(2**20)}})
+
+
 def test_an_oversized_message_is_reported_and_the_next_is_stored(node):
     node.send("tcp", [b"<14>oversized" + b"." * 200_000, b"<14>not oversized"])
     assert values_of(node, "oversized", 1) == [b"<14>not oversized"]

@@ -336,9 +336,11 @@ class LineWriter:
 
     async def add_or_split(
         self, target: LineTarget, lines: Sequence[bytes], timestamps_ms: Sequence[int | None]
-    ) -> None:
-        """Like ``add_all``, but store each line that exceeds the topic's limit in pieces."""
+    ) -> int:
+        """Like ``add_all``, but store each line that exceeds the topic's limit in pieces. Returns
+        the number of records, which is also the unit of ``rejected``."""
         bytes_max = target.line_bytes_max
+        count = len(lines)
         begin = 0
         if max(map(len, lines), default=0) > bytes_max >= PIECE_BYTES_MIN + SPLIT_HEADER_BYTES:
             for index, line in enumerate(lines):
@@ -349,9 +351,10 @@ class LineWriter:
                         (SPLIT_HEADER, new_split_id().encode()),
                     ]
                     whole = WholeLine(target.source.key, line, headers)
-                    await self.add_in_pieces(target, whole, timestamps_ms[index])
+                    count += await self.add_in_pieces(target, whole, timestamps_ms[index]) - 1
                     begin = index + 1
         await self.add_all(target, lines[begin:], timestamps_ms[begin:])
+        return count
 
     async def add_in_pieces(
         self, target: LineTarget, line: WholeLine, timestamp_ms: int | None

@@ -162,6 +162,7 @@ class SyslogIntake:
 
     async def _write(self, caller: Caller, batch: list[SyslogRecord], size: int) -> None:
         host = caller.host.encode()
+        count = 0
         with self._store.writer(caller, size) as writer:
             for names_host, group in groupby(batch, attrgetter("names_host")):
                 source = LineSource.of(self._topic, host, {} if names_host else {"host": host})
@@ -172,9 +173,9 @@ class SyslogIntake:
                 bounds = target.settings.timestamp_bounds
                 if bounds is not None:
                     times = _within(bounds, times, self.now_ms())
-                await writer.add_or_split(target, values, times)
+                count += await writer.add_or_split(target, values, times)
             await writer.finish()
-        self.reports.stored.inc(len(batch) - writer.rejected)
+        self.reports.stored.inc(count - writer.rejected)
         error = writer.first_error
         if error is not None:
             self.reports.note_drop("rejected", caller.host, writer.rejected, error.message)
