@@ -1,13 +1,15 @@
 """A broker applies a topic's policies to a long line as a whole, and splits it afterwards."""
 
+import asyncio
 import json
 import time
+from itertools import count
 from random import Random
 
 import pytest
 
 from millstream import Admin, NewTopic, Policy, search
-from millstream.logging import split_ids
+from millstream.logging import pieces, split_ids
 from millstream.testing import Cluster
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries import cut_lines
@@ -20,6 +22,7 @@ RECORD_BYTES_MAX = 2_000
 NOW_NS = time.time_ns()
 PADDING = "green tea " * 500
 EMAIL = "ann@shop.example"
+SITE_NUMBERS = count()
 
 
 class Site:
@@ -70,7 +73,7 @@ def cluster():
 @pytest.fixture(params=["lines", "loki"])
 def site(cluster, request):
     address, admin = cluster
-    name = f"site{len(admin.list_policies())}"
+    name = f"site{next(SITE_NUMBERS)}"
     return Site(address, admin, name, request.param)
 
 
@@ -136,6 +139,25 @@ def test_a_sample_keeps_a_long_line_together_with_its_trace(site):
     kept = [json.loads(line)["trace_id"] for line in site.lines()]
     assert 0 < len(kept) < len(lines)
     assert kept[::2] == kept[1::2]
+
+
+@pytest.mark.parametrize("has_policy", [False, True])
+def test_a_broker_shortens_long_json_without_blocking_its_event_loop(site, has_policy, monkeypatch):
+    shortened_json = pieces.shortened_json
+    loops = []
+
+    def watched(*arguments):
+        loops.append(asyncio._get_running_loop())
+        return shortened_json(*arguments)
+
+    monkeypatch.setattr(pieces, "shortened_json", watched)
+    if has_policy:
+        site.create_policy(mask_fields="session")
+    long_line = json.dumps({"body": "x y " * 30_000, "order": 7})
+    lines = ["first", long_line, "between", long_line]
+    assert site.send(*lines)[0] == 200
+    assert site.lines() == lines
+    assert set(loops) == {None}
 
 
 def test_a_sample_keeps_its_share_of_identical_lines_whole(site, monkeypatch):

@@ -245,6 +245,7 @@ class EntryReader:
         self._timeline = SourceTimeline(zone, conventions)
         self._parsers = SourceParsers(parsers, zone, conventions)
         self._splits = 0
+        self._fed_offset = position
         # The id and the timestamp of the last line that was returned in pieces.
         self._last_split_id = ""
         self._last_split_ms = 0
@@ -259,6 +260,11 @@ class EntryReader:
         """The offset before which every line has been returned."""
         held = [draft.offset for draft in self._drafts] + self.cut_lines.held_offsets
         return min(held, default=self._splitter.offset)
+
+    @property
+    def held_bytes(self) -> int:
+        """The size of the input after ``position``."""
+        return self._fed_offset - self.position
 
     @property
     def splits(self) -> int:
@@ -289,6 +295,7 @@ class EntryReader:
 
     def feed(self, data: bytes, now_ms: int) -> list[TextEntry]:
         """Return the entries that are complete. The last one is held, because it may continue."""
+        self._fed_offset += len(data)
         self._forget_returned_lines()
         self._add_lines(self._splitter.feed(data), now_ms)
         for line in self.cut_lines.release_overdue(self._splitter.offset):

@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 
 from millstream.logging.pieces import pieces_of, split_line
-from millstream.logging.split_ids import new_split_id
 from millstream.record.reserved_headers import SPLIT_HEADER
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.fields.loki.streams import (
@@ -22,28 +21,16 @@ from millstream_server.logs.ingestion.loki.headers import Pairs
 from millstream_server.logs.ingestion.loki.push import PushEntry
 from millstream_server.logs.ingestion.whole_lines import WholeLine
 
-# Parsing a whole long line would block the event loop, so only its two ends can give its level.
+# Parsing a whole long line would be slow, so only its two ends can give its level.
 _END_BYTES = 4096
 _LEVEL_MEMBER = re.compile(
     rb'"(?:%s)"\s*:\s*(?:"\w+"|\d+)' % "|".join(map(re.escape, LEVEL.names)).encode()
 )
 
 
-def records_of(
-    entry: PushEntry, stream: PushedStream, topic: str, bytes_max: int
-) -> Iterator[tuple[EncodedHeaders, bytes]]:
-    """Yield the headers and the value of one record, or of each piece of a large entry."""
-    headers = EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, entry.metadata))
-    if headers.size_bytes + len(entry.line) <= bytes_max:
-        yield headers, entry.line
-    else:
-        yield from pieces_of_entry(entry, stream, topic, bytes_max, new_split_id())
-
-
-def fits(entry: PushEntry, stream: PushedStream, bytes_max: int) -> bool:
-    """Return True if an entry fits into one record."""
-    headers = EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, entry.metadata))
-    return headers.size_bytes + len(entry.line) <= bytes_max
+def headers_of(entry: PushEntry, stream: PushedStream) -> EncodedHeaders:
+    """Return the headers of an entry that is stored as one record."""
+    return EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, entry.metadata))
 
 
 def whole_line_of(entry: PushEntry, stream: PushedStream, split_id: str) -> WholeLine:
@@ -71,9 +58,9 @@ def pieces_of_entry(
     """
 
     def headers_with(metadata: Pairs) -> EncodedHeaders:
-        return EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, metadata))
+        return headers_of(PushEntry(entry.time_ns, entry.line, metadata), stream)
 
-    headers = headers_with(entry.metadata)
+    headers = headers_of(entry, stream)
     moved_pairs = []
     kept = [(SPLIT_HEADER, split_id)]
     level = _level_of(topic, headers, entry.line)

@@ -1,6 +1,8 @@
 """Stores the lines of a push."""
 
+import asyncio
 from collections.abc import Iterable, Iterator
+from contextlib import nullcontext
 from functools import lru_cache, partial
 from itertools import groupby, islice, repeat
 from operator import add, floordiv, mod
@@ -16,9 +18,8 @@ from millstream_server.logs.ingestion.loki.decoding import decode, decode_export
 from millstream_server.logs.ingestion.loki.labels import StreamLabels
 from millstream_server.logs.ingestion.loki.pieces import (
     entry_of,
-    fits,
+    headers_of,
     pieces_of_entry,
-    records_of,
     whole_line_of,
 )
 from millstream_server.logs.ingestion.loki.push import (
@@ -174,40 +175,40 @@ async def _write_each(
 ) -> int:
     """Like ``_write``, for entries that may be too large, or have many different levels."""
     stream = PushedStream(dict(labels.pairs))
-    topic = target.source.topic
     bytes_max = target.settings.max_message_bytes
-    groups: Iterable[tuple[bool, Iterable[PushEntry]]] = [(False, columns.entries())]
-    if target.has_policies:
-        groups = groupby(columns.entries(), lambda entry: not fits(entry, stream, bytes_max))
     line_count = 0
-    for needs_policies, entries in groups:
-        if needs_policies:
-            for entry in entries:
-                line_count += await _write_masked_pieces(writer, target, stream, entry)
-            continue
-        records = (
-            (piece, entry.time_ns // NANOS_PER_MS, headers)
-            for entry in entries
-            for headers, piece in records_of(entry, stream, topic, bytes_max)
-        )
-        line_count += await _write_records(writer, target, records)
+    for is_large, run in groupby(
+        ((entry, headers_of(entry, stream)) for entry in columns.entries()),
+        lambda pair: len(pair[0].line) + pair[1].size_bytes > bytes_max,
+    ):
+        if is_large:
+            for entry, _ in run:
+                line_count += await _write_pieces(writer, target, stream, entry)
+        else:
+            records = ((each.line, each.time_ns // NANOS_PER_MS, headers) for each, headers in run)
+            line_count += await _write_records(writer, target, records)
     return line_count
 
 
-async def _write_masked_pieces(
+async def _write_pieces(
     writer: LineWriter, target: LineTarget, stream: PushedStream, entry: PushEntry
 ) -> int:
-    """Apply the topic's policies to a large entry, and then split it."""
+    """Apply the topic's policies to a large entry, and then split it on a thread, because
+    shortening JSON can take seconds."""
     split_id = new_split_id()
-    masked = await writer.apply_policies(target, whole_line_of(entry, stream, split_id))
-    if masked is None:
-        return 1
-    entry, stream = entry_of(masked, entry.time_ns)
+    if target.has_policies:
+        masked = await writer.apply_policies(target, whole_line_of(entry, stream, split_id))
+        if masked is None:
+            return 1
+        entry, stream = entry_of(masked, entry.time_ns)
+        split_id = kept_split_id(split_id)
     bytes_max = target.settings.max_message_bytes
-    pieces = pieces_of_entry(entry, stream, target.source.topic, bytes_max, kept_split_id(split_id))
-    records = ((piece, entry.time_ns // NANOS_PER_MS, headers) for headers, piece in pieces)
-    async with writer.checked_pieces():
-        return await _write_records(writer, target, records)
+    pieces = pieces_of_entry(entry, stream, target.source.topic, bytes_max, split_id)
+    records = await asyncio.to_thread(
+        lambda: [(piece, entry.time_ns // NANOS_PER_MS, headers) for headers, piece in pieces]
+    )
+    async with writer.checked_pieces() if target.has_policies else nullcontext():
+        return await _write_records(writer, target, iter(records))
 
 
 async def _write_records(

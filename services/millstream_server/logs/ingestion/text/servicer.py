@@ -1,5 +1,7 @@
 """Serves `WriteLines`, with the same conversion of text to entries as ``millstream ship``."""
 
+import asyncio
+import itertools
 from datetime import tzinfo
 
 from prometheus_client import CollectorRegistry, Counter
@@ -36,6 +38,8 @@ _GROUP_ENTRIES = 256
 _GROUP_SLICES = 32
 # A larger or compressed body, and a JSON array, is checked on a thread.
 _ON_LOOP_BYTES_MAX = 256 * 1024
+# A longer entry is completed on a thread, because shortening JSON can take seconds.
+_ON_LOOP_HELD_BYTES_MAX = 64 * 1024
 
 
 class UploadServicer:
@@ -102,7 +106,14 @@ class _RunningUpload:
         add = self._add_with_policies if target.has_policies else self._add
         count = 0
         waiting: list[TextEntry] = []
-        for number, entries in enumerate(entries_by_slice(reader, text, now_ms), 1):
+        slices = entries_by_slice(reader, text, now_ms)
+        for number in itertools.count(1):
+            if reader.held_bytes > _ON_LOOP_HELD_BYTES_MAX:
+                entries = await asyncio.to_thread(next, filter(None, slices), None)
+            else:
+                entries = next(slices, None)
+            if entries is None:
+                break
             waiting += entries
             is_due = len(waiting) >= _GROUP_ENTRIES or number % _GROUP_SLICES == 0
             if is_due and not (target.has_policies and reader.is_inside_split_line):

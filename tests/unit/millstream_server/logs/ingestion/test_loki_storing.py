@@ -26,6 +26,7 @@ from tests.cluster.loki_pushes import as_json, as_protobuf
 NOW_MS = 1_767_323_045_123
 DAY_MS = 86_400_000
 PARTITIONS = 3
+SPLIT_ID = "0123456789abcdef"
 RECORD_BYTES_MAX = 1_024
 CONFIGS = {
     "max.message.bytes": str(RECORD_BYTES_MAX),
@@ -130,7 +131,8 @@ def records_of_line(labels, time_ns, line, metadata):
     headers = stream.headers(time_ns % 10**6, pairs)
     if size_of(headers, line) <= RECORD_BYTES_MAX:
         return [(headers, line)]
-    split = pieces.records_of(PushEntry(time_ns, line, pairs), stream, "logs", RECORD_BYTES_MAX)
+    entry = PushEntry(time_ns, line, pairs)
+    split = pieces.pieces_of_entry(entry, stream, "logs", RECORD_BYTES_MAX, SPLIT_ID)
     return [(encoded.decoded(), piece) for encoded, piece in split]
 
 
@@ -141,7 +143,7 @@ def size_of(headers, line):
 @pytest.mark.parametrize("encode", [as_json, as_protobuf])
 @pytest.mark.parametrize("has_small_limits", [False, True])
 async def test_a_push_stores_the_records_of_its_single_lines(encode, has_small_limits, monkeypatch):
-    monkeypatch.setattr(pieces, "new_split_id", lambda: "0123456789abcdef")
+    monkeypatch.setattr(storing, "new_split_id", lambda: SPLIT_ID)
     if has_small_limits:
         monkeypatch.setattr(protobuf_push, "_SLICE_BYTES", 200)
         monkeypatch.setattr(protobuf_push, "_SLICE_BYTES_MAX", 500)
