@@ -89,6 +89,7 @@ if TYPE_CHECKING:
 _log = structlog.get_logger()
 _GRACE_S = 1.0
 _PAUSE_S = 0.2
+_SYSLOG_SHARE_OF_SHUTDOWN = 0.25
 _REGISTRATION_TRY_MS = 5_000
 
 
@@ -726,7 +727,8 @@ class Node:
                 await self._broker.wait_until_safe_to_stop(self._config.shutdown_timeout_ms // 2)
             await self._server.set_serving(*self._services, serving=False)
         if self._ports is not None and self._ports.syslog is not None:
-            await self._ports.syslog.stop(self._config.shutdown_timeout_ms / 4 / 1000)
+            timeout_ms = self._config.shutdown_timeout_ms * _SYSLOG_SHARE_OF_SHUTDOWN
+            await self._ports.syslog.stop(timeout_ms / 1000)
         # In this order, because the coordinator writes to brokers, and brokers report to the
         # quorum.
         if self._coordinator is not None:

@@ -24,6 +24,7 @@ from millstream_server.search.results.aggregation import Aggregation
 
 _RETRY_AFTER_MS = 1000
 _WAITING_MAX = 256
+_SHARE_OF_TAILS = 0.75
 # Less than the 30 seconds after which Grafana cancels a query.
 _WAIT_S = 20.0
 # Without a quorum, a search begins after this time with the topics that the broker knows.
@@ -59,11 +60,12 @@ class Searches:
         """Count a call as a running search. Loki's tails stay open, so they must leave some slots
         for other calls. Raises ServiceError THROTTLED."""
         context = self._context
-        if is_tail and self._tails >= max(1, context.searches_max * 3 // 4):
+        if is_tail and self._tails >= max(1, int(context.searches_max * _SHARE_OF_TAILS)):
             raise ServiceError(
                 Reason.THROTTLED,
-                f"this broker already runs {self._tails} tails, which may use three quarters of "
-                "search.max.concurrent; close a tail or raise that setting",
+                f"this broker already runs {self._tails} tails, which may use "
+                f"{_SHARE_OF_TAILS:.0%} of search.max.concurrent; "
+                "close a tail or raise that setting",
                 retry_after_ms=_RETRY_AFTER_MS,
             )
         if self._running >= context.searches_max:

@@ -2,6 +2,7 @@
 
 import math
 import re
+from bisect import bisect_left
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
 from millstream_server.alerts.delivery import outbox
 from millstream_server.alerts.delivery.payloads import mail, template
-from millstream_server.alerts.evaluator import backtest, dead_letter_reader, term
+from millstream_server.alerts.evaluator import backtest, dead_letter_reader, observer, term
 from millstream_server.alerts.serving import servicer as alert_servicer
 from millstream_server.alerts.serving import validation
 from millstream_server.broker.resources.config import BrokerConfig
@@ -33,6 +34,7 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.kafka.partitions import fetch_handler
 from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.server import _SHARE_OF_PENDING_LOGINS
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
 from millstream_server.kafka.share_groups import acknowledgements, consuming
@@ -53,9 +55,11 @@ from millstream_server.logs.parsers.definitions import conditions, notations
 from millstream_server.logs.patterns import generalizing
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.node.config import NodeConfig
+from millstream_server.node.node import _SYSLOG_SHARE_OF_SHUTDOWN
 from millstream_server.queues.coordinator import dispatcher
 from millstream_server.queues.state import group as share_group
-from millstream_server.queues.state.settings import LOCKS_CAPACITY, QueueConfig
+from millstream_server.queues.state.lock_limits import LockUsage
+from millstream_server.queues.state.settings import LOCKS_CAPACITY, QueueConfig, QueueSettings
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.forwarding import NAMED_GROUPS_BYTES_MAX
 from millstream_server.runtime.transport import (
@@ -108,6 +112,7 @@ from millstream_server.search.results.patterns.loki_listing import PATTERNS_MAX
 from millstream_server.search.results.patterns.problems import _SHARE_OF_LINKS, SHARE_OF_SIGNATURES
 from millstream_server.search.results.samples.merge import _POINTS_MAX, _STATE_BYTES_MAX
 from millstream_server.search.results.streams.merge import CHARACTERS_MAX, ITEMS_MAX
+from millstream_server.search.service import _SHARE_OF_TAILS
 from millstream_server.search.standing.reading import progress
 from millstream_server.search.statistics import distinct, percentiles
 from millstream_server.search.terms.elements import GROUPS_PER_LINE_MAX
@@ -137,6 +142,15 @@ def _messages_within(memory_bytes: float) -> str:
     """Return the number of usual messages that a table of patterns holds."""
     entry_bytes = signature_table._size_bytes(Signature("", _USUAL_MESSAGE))
     return f"{math.floor(memory_bytes / entry_bytes / 100) * 100:,}"
+
+
+def _locks_of_each(workers: int) -> int:
+    """Return the records that each of some workers can lock in a partition, in whole hundreds."""
+
+    def is_full(each: int) -> bool:
+        return not LockUsage(workers * each, 0, each).free(QueueSettings())
+
+    return bisect_left(range(LOCKS_CAPACITY), True, key=is_full) // 100 * 100
 
 
 def _size(count: int) -> str:
@@ -169,8 +183,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | A request to `/v1/lines` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
 | A log line's own time | Until {datetime.fromtimestamp(TIME_END_NS // 10**9, UTC):%Y-%m-%d}. `ship`, `/v1/lines` and Loki's route `/otlp/v1/logs` treat a later time as missing, and Loki's push API rejects it. OTLP over gRPC or `/v1/logs` keeps it. [Syslog](#syslog) has a narrower range. |
 | A line that `ship` and `/v1/lines` read as a whole | {_size(WHOLE_LINE_BYTES_MAX)}. A longer line of JSON is split as plain text, and its time must be within the first {LEADING_CHARS_MAX:,} characters. `ship` sends such a line in several batches, which policies see one at a time. |
-| A line that Python's logging handler keeps completely | {_size(WHOLE_LINE_BYTES_MAX)}, or half of `memory_bytes` if that is less. With `spool`, half of `spool_bytes` suffices. A longer line is shortened to {_size(handler._SHORTENED_BYTES)}, without its removed text. |
-| The fields of a [shortened line](../logs/sending.md#long-lines) | As many as fit into a record, nested up to {shortening.DEPTH_MAX} levels deep within a value that must be shortened |
+| A line that Python's logging handler keeps completely | {_size(WHOLE_LINE_BYTES_MAX)}, or {handler._SHARE_OF_A_LINE:.0%} of `memory_bytes` if that is less. With `spool`, the same share of `spool_bytes` suffices. A longer line is shortened to {_size(handler._SHORTENED_BYTES)}, without its removed text. |
+| The fields of a [shortened line](../logs/sending.md#long-lines) | All, if they fit into a record with their strings shortened. Otherwise the first ones remain, and the others are in the removed text. A value that must be shortened keeps {shortening.DEPTH_MAX} levels of nesting. |
 | Requests whose retries a broker recognizes | those of the last {REMEMBERED_MS // 60_000} minutes, up to about {REQUESTS_MAX:,} pushes and as many OTLP exports |
 | A request to `/loki/api/v1/push`, `/api/prom/push` or `/otlp/v1/logs` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
 | The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each. Further pairs are stored together as `_overflow`. |
@@ -250,7 +264,7 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 ## Loki's queries
 
 {head}
-| Live views per broker | Three quarters of `search.max.concurrent` |
+| Live views per broker | {_SHARE_OF_TAILS:.0%} of `search.max.concurrent` |
 | A query in LogQL | {_size(parameters.BYTES_MAX)} with its parameters, {TOKENS_MAX:,} tokens, {logql_tokens._OPERATORS_MAX} operators and {logql_tokens._DEPTH_MAX} levels of nesting |
 | Regular expressions in a query | {REGEXES_MAX}, with {_GROUPS_MAX} capturing groups. If there are more than {_LARGE_REGEXES_MAX}, they can have {_INSTRUCTIONS_MAX:,} of RE2's instructions in total. |
 | Templates, for each line | {OUTPUT_MAX:,} characters of output, and about {WORK_MAX // STEP_COST // 1000 * 1000:,} steps |
@@ -279,7 +293,7 @@ The limits of [searches](#searches) apply to the lines that `millstream sql` rea
 | Events in a page of the history | {alert_servicer._EVENTS_MAX:,} |
 | Notifications that wait for a destination | {outbox.PENDING_MAX:,}, for {readable(outbox.AGE_MS_MAX, "ms")} |
 | Groups and patterns that a rule on consumers names | {validation._GROUP_IDS_MAX} |
-| Dead letters that rules count in a partition | the newest {dead_letter_reader.LETTERS_MAX:,} in ten seconds |
+| Dead letters that rules count in a partition | the newest {dead_letter_reader.LETTERS_MAX:,} in {readable(observer._CONSUMER_TICKS * node.alerts_interval_ms, "ms")} |
 | The waiting time of a queue with delayed jobs | Rules subtract the longest delay, so use `--backlog` there. |
 | The recipients of an e-mail | {mail.RECIPIENTS_MAX} |
 | A template | {_size(template.TEMPLATE_BYTES_MAX)}, and {template.HEADERS_MAX} headers |
@@ -346,7 +360,7 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | Workers | {node.group_share_max_size:,} per queue (`group.share.max.size`) |
 | The id of a queue or a worker | {_size(share_group._ID_BYTES_MAX)} |
 | Topics | {share_group._TOPICS_MAX:,} per worker. A queue stores {_size(share_group._ROUTES_BYTES_MAX)} of names of existing topics and their dead-letter topics. |
-| Locked records | {LOCKS_CAPACITY:,} per partition, unless `share.partition.max.record.locks` is set. One worker can hold about 3,500, and 200 workers 200 each. |
+| Locked records | {LOCKS_CAPACITY:,} per partition, unless `share.partition.max.record.locks` is set. One worker can hold about {_locks_of_each(1):,}, and 200 workers about {_locks_of_each(200)} each. |
 | A lock that is not renewed | {readable(node.group_share_record_lock_duration_ms, "ms")} (`group.share.record.lock.duration.ms`) |
 | Deliveries of a record | {node.group_share_delivery_count_limit} (`group.share.delivery.count.limit`) |
 | A `Receive` call | It waits up to {readable(dispatcher._WAIT_MS_MAX, "ms")}, and takes no further record after {_size(dispatcher._BYTES_MAX)}. |
@@ -374,7 +388,7 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | UDP messages that wait to be stored | {_size(node.syslog_buffer_bytes)} (`syslog.buffer.bytes`) |
 | A message's own time | {readable(messages.BEHIND_MS_MAX, "ms")} before its arrival to {readable(messages.AHEAD_MS_MAX, "ms")} after it. Otherwise the record has the time of arrival. |
 | The messages of one stack trace | They must arrive within {readable(traces.TRACE_MS_MAX, "ms")}, and within about {_size(intake.HELD_BYTES_MAX)} of their sender's input. Further lines start another record. |
-| Storing the received messages at a shutdown | A quarter of `shutdown.timeout.ms` |
+| Storing the received messages at a shutdown | {_SYSLOG_SHARE_OF_SHUTDOWN:.0%} of `shutdown.timeout.ms` |
 
 ## Security
 
@@ -394,7 +408,7 @@ With `authentication.mode=required`, these limits apply until a connection has l
 per port. Health calls and the console's files do not count as a login.
 
 {head}
-| Connections per port | {connection_limiter._PLAINTEXT_MAX:,}, or {connection_limiter._TLS_MAX} with TLS. On the Kafka port, at most half of `kafka.max.connections`. Further connections wait. |
+| Connections per port | {connection_limiter._PLAINTEXT_MAX:,}, or {connection_limiter._TLS_MAX} with TLS. On the Kafka port, at most {_SHARE_OF_PENDING_LOGINS:.0%} of `kafka.max.connections`. Further connections wait. |
 | A connection to the gRPC port | {pending_logins._LIFETIME_S:.0f} s, and {screened_connection._STREAMS_MAX} calls at a time |
 | A connection to the Kafka port | {readable(kafka.login_ms_max, "ms")}, and {_size(kafka.login_request_bytes_max)} per request |
 """

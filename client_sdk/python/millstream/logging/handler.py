@@ -36,6 +36,8 @@ from millstream.shared.units import BYTES, SECONDS
 
 # A line that is too large to hold shrinks to this size, so that a burst does not fill the memory.
 _SHORTENED_BYTES = 128 * 1024
+# The part of the memory or the spool that one whole line may take.
+_SHARE_OF_A_LINE = 0.5
 # logging.shutdown calls flush and then close. Calls that follow each other within this time share
 # one timeout.
 _SAME_WAIT_S = 0.5
@@ -103,7 +105,7 @@ class MillstreamHandler(logging.Handler):
         )
         has_spool = spool is not None and spool is not False
         space_bytes = max(self._config.memory_bytes, self._config.spool_bytes if has_spool else 0)
-        self._line_bytes_max = min(WHOLE_LINE_BYTES_MAX, space_bytes // 2)
+        self._line_bytes_max = min(WHOLE_LINE_BYTES_MAX, int(space_bytes * _SHARE_OF_A_LINE))
         self._flush_timeout = in_unit("flush_timeout", flush_timeout, SECONDS, whole=False)
         self._timed_out_at_s = float("-inf")
         # By process id, because uWSGI forks without calling ``on_fork``. ``setdefault`` decides

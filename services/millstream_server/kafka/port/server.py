@@ -23,6 +23,7 @@ from millstream_server.security.serving.guard import Guard
 
 # How often all connections are checked within the shortest of their time limits.
 _CHECKS_PER_LIMIT = 15
+_SHARE_OF_PENDING_LOGINS = 0.5
 
 
 class KafkaServer:
@@ -53,7 +54,8 @@ class KafkaServer:
         # The connections that must still log in, oldest first.
         self._pending_logins: dict[Connection, None] = {}
         self._limiter = ConnectionLimiter(on_refused)
-        self._limiter.count_max = max(1, min(self._limiter.count_max, limits.connections_max // 2))
+        logins_max = int(limits.connections_max * _SHARE_OF_PENDING_LOGINS)
+        self._limiter.count_max = max(1, min(self._limiter.count_max, logins_max))
         self.request_memory = RequestMemory(limits.held_bytes_max)
         self.reconnect_pauses = ReconnectPauses(limits.reconnect_pause_ms / 1000)
         self._all_closed = asyncio.Event()
