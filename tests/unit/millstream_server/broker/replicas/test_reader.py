@@ -32,10 +32,13 @@ ALLOWED_FUNCTIONS = {
         "deliver",
         "truncated_offset",
         "last_stable_offset",
+        "finished_end_offset",
         "transaction_age_ms",
         "append_marker",
         "retention_end",
     },
+    # It names the transaction that holds back the last stable offset.
+    "broker/replicas/transaction_waits.py": {"_report"},
     # These functions fill in the response field that reports the high watermark.
     "broker/pushing/push_queue.py": {"progress_unknown", "take_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},

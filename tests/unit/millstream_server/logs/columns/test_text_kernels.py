@@ -34,12 +34,13 @@ PARTS = (
     "\n",
     "9" * 16,
 )
+NULL = CellReadings(None, ("null",), False)
 
 
 def odd_cells():
     random = Random(0)
     texts = sorted({"".join(random.choices(PARTS, k=3)) for _ in range(1500)} | {"5.50"})
-    general = [CellReadings(None, ("null",), False), CellReadings("5", ("5", "5,"), True)]
+    general = [NULL, CellReadings("5", ("5", "5,"), True)]
     return Cells.of([*texts, *general, None, IRREGULAR, abbreviated("50")])
 
 
@@ -51,13 +52,16 @@ def odd_cells():
         *(">50", "<=0.5", ">=9999999999999999", "<1e300", "~^5.?$", "~(?i)SS|i$"),
     ],
 )
-def test_a_condition_on_many_distinct_cells_agrees_with_its_function(condition):
+@pytest.mark.parametrize("is_event", [False, True])
+def test_a_condition_on_many_distinct_cells_agrees_with_its_function(condition, is_event):
     cells = odd_cells()
-    term = parse_query(f"n{condition}")
+    term = parse_query(f"n{condition}").for_kind(is_event=is_event)
     accepts = CellTest(term.text_test, is_for_value=isinstance(term, InGroup))
     # These belong to the group only if they are JSON numbers.
     by_type = {"===5.5": ["5.50"], "===50": ["50.0", "50.00", "50.000"]}.get(condition, [])
     undecided = {IRREGULAR, *by_type}
+    if condition == "=null":  # The cell does not say whether its text is only a mention.
+        undecided.add(NULL)
     expected = [cell not in undecided and accepts(as_readings(cell)) for cell in cells.distinct]
     certain, possible = term.decide(FieldTable(len(expected), {"n": cells}))
     assert certain.tolist() == expected
