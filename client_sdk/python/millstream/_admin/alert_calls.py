@@ -17,9 +17,7 @@ from millstream._admin.alerts.types import (
 from millstream._admin.catalog_calls import call_for, known_revisions
 from millstream._admin.operation import Operation
 from millstream._client.moments import Time, received_time_text, time_text
-from millstream._errors import (
-    InvalidRequestError,
-)
+from millstream._errors import IncompleteSearchError, InvalidRequestError
 from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1 import saved_search_service_pb2 as saved
 
@@ -89,7 +87,12 @@ async def describe_alert(operation: Operation, name: str) -> AlertInfo:
 
 
 async def test_alert(
-    operation: Operation, rule: AlertRule | str, since: Time | None, until: Time | None
+    operation: Operation,
+    rule: AlertRule | str,
+    since: Time | None,
+    until: Time | None,
+    *,
+    allow_partial: bool,
 ) -> AlertBacktest:
     """Report when a rule, or the stored rule with this name, would have fired."""
     subject: dict[str, str | pb.AlertRule]
@@ -98,7 +101,11 @@ async def test_alert(
     else:
         subject = {"rule": messages.rule_message(rule)}
     period = {"since": time_text("since", since), "until": time_text("until", until)}
-    return messages.backtest_of(await call_for(operation, methods.TEST, **subject, **period))
+    result = messages.backtest_of(await call_for(operation, methods.TEST, **subject, **period))
+    if result.is_incomplete and not allow_partial:
+        reasons = " ".join(result.warnings)
+        raise IncompleteSearchError(f"{reasons} To accept that, pass allow_partial=True")
+    return result
 
 
 async def mute_alert(

@@ -1065,13 +1065,16 @@ class AsyncAdmin:
         since: Time | None = None,
         until: Time | None = None,
         timeout: float | None = None,
+        allow_partial: bool = False,
     ) -> AlertBacktest:
         """Report when a rule, or the stored rule with this name, would have fired.
 
         The default period is the last day. The test notifies nobody. For a test of many lines,
-        raise both ``timeout``, in seconds, and the setting request.timeout.ms.
+        raise both ``timeout``, in seconds, and the setting request.timeout.ms. Raises
+        IncompleteSearchError if some lines could not be counted, unless ``allow_partial`` is set.
         """
-        return await _alerts.test_alert(self._operation(timeout), rule, since, until)
+        operation = self._operation(timeout)
+        return await _alerts.test_alert(operation, rule, since, until, allow_partial=allow_partial)
 
     async def mute_alert(
         self, name: str, duration_ms: int, *, reason: str = "", revision: int = 0

@@ -1150,6 +1150,7 @@ class TestAlertRuleResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     SUGGESTION_FIELD_NUMBER: _builtins.int
     EXACT_PEAK_VALUE_FIELD_NUMBER: _builtins.int
+    IS_INCOMPLETE_FIELD_NUMBER: _builtins.int
     firings_total: _builtins.int
     """The number of these periods."""
     since_ms: _builtins.int
@@ -1162,6 +1163,8 @@ class TestAlertRuleResponse(_message.Message):
     """The highest count or statistic of any window, or the lowest for BELOW, which helps to choose a threshold. Unset: there is none."""
     exact_peak_value: _builtins.str
     """`peak_value` in plain decimal notation, if the double may lack some of its digits."""
+    is_incomplete: _builtins.bool
+    """True if the test could not count some lines, so its firings may be wrong. `warnings` has the reasons."""
     @_builtins.property
     def firings(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlertFiring]:
         """The periods in which the rule would have fired, oldest first. A long list is cut."""
@@ -1186,10 +1189,11 @@ class TestAlertRuleResponse(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         suggestion: Global___AlertSuggestion | None = ...,
         exact_peak_value: _builtins.str = ...,
+        is_incomplete: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "peak_value", b"peak_value", "suggestion", b"suggestion"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "exact_peak_value", b"exact_peak_value", "firings", b"firings", "firings_total", b"firings_total", "peak_value", b"peak_value", "since_ms", b"since_ms", "step_ms", b"step_ms", "suggestion", b"suggestion", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value", "exact_peak_value", b"exact_peak_value", "firings", b"firings", "firings_total", b"firings_total", "is_incomplete", b"is_incomplete", "peak_value", b"peak_value", "since_ms", b"since_ms", "step_ms", b"step_ms", "suggestion", b"suggestion", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__peak_value: _TypeAlias = _typing.Literal["peak_value"]  # noqa: Y015
     _WhichOneofArgType__peak_value: _TypeAlias = _typing.Literal["_peak_value", b"_peak_value"]  # noqa: Y015

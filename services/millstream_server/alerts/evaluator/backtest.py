@@ -70,7 +70,9 @@ async def backtest(
     first_run = await _run(machine, series, traces, last_ms, report.update)
     response.warnings.extend(series.warnings)
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
+    response.is_incomplete = bool(report.gaps)
     if traces is not None and traces.is_cut:
+        response.is_incomplete = True
         response.warnings.append(
             "The period has too many errors to compare all their trace IDs, so a live rule may "
             "fire less often; test a shorter period."

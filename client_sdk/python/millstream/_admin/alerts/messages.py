@@ -123,6 +123,7 @@ def backtest_of(response: pb.TestAlertRuleResponse) -> AlertBacktest:
         tuple(response.warnings),
         _suggestion_of(response.suggestion) if response.HasField("suggestion") else None,
         _decimal(response.exact_peak_value),
+        response.is_incomplete,
     )
 
 

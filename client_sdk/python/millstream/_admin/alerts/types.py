@@ -185,7 +185,8 @@ class AlertBacktest:
     """When a rule would have fired. ``firings`` may list fewer periods than ``firings_total``.
 
     ``peak_value`` is the highest value of any window, or the lowest for the kind "below".
-    There is a ``suggestion`` if the rule flaps: it fires and resolves repeatedly.
+    There is a ``suggestion`` if the rule flaps: it fires and resolves repeatedly. If the result
+    ``is_incomplete``, some lines could not be counted, and ``warnings`` has the reasons.
     """
 
     firings: tuple[AlertFiring, ...]
@@ -197,6 +198,7 @@ class AlertBacktest:
     warnings: tuple[str, ...]
     suggestion: AlertSuggestion | None = None
     exact_peak_value: Decimal | None = None
+    is_incomplete: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -99,6 +99,9 @@ function Result({ rule, result, onApply }: ResultProps) {
   const extreme = rule.kind === AlertKind.BELOW ? "lowest" : "highest";
   return (
     <>
+      {result.isIncomplete && (
+        <Notice tone="bad">Some lines could not be counted, so this result may be wrong.</Notice>
+      )}
       <Warnings texts={result.warnings} />
       {suggestion && <Suggestion suggestion={suggestion} onApply={onApply} />}
       <div className="preview">

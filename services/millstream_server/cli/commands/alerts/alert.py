@@ -25,7 +25,7 @@ from millstream_server.cli.commands.logs.arguments import (
 )
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.invocation.durations import duration_ms
-from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.failures import EXIT_ERROR, Finished, UsageError
 from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invocation
 from millstream_server.cli.invocation.names import (
     complete_alert,
@@ -252,9 +252,13 @@ def backtest(
             if new_pattern:
                 stored = replace(stored, for_ms=0)
             rule = replace(stored, **condition)
-        result = admin.test_alert(rule, since=since_ms, until=until_ms, timeout=timeout_s)
+        result = admin.test_alert(
+            rule, since=since_ms, until=until_ms, timeout=timeout_s, allow_partial=True
+        )
         kind = admin.describe_alert(rule).rule.kind if isinstance(rule, str) else rule.kind
     reports.show_backtest(invocation.output, result, is_below=kind == "below")
+    if result.is_incomplete:
+        raise Finished(EXIT_ERROR)
 
 
 def mute(

@@ -15,6 +15,7 @@ from millstream import (
     Admin,
     AlertDestination,
     AlertRule,
+    IncompleteSearchError,
     InvalidRequestError,
     NewTopic,
     Parser,
@@ -31,8 +32,10 @@ from millstream_server.alerts.decisions import machine, new_pattern, silence
 from millstream_server.alerts.decisions import rule as rule_module
 from millstream_server.alerts.delivery.payloads.text import iso_time
 from millstream_server.alerts.evaluator import backtest, pattern_names, publisher, rule_runner, term
+from millstream_server.cli.main import main
 from millstream_server.search.standing.arrivals import clocks
 from millstream_server.search.standing.arrivals import topic as arrivals
+from millstream_server.search.standing.windows.tallies import GROUPS_MAX
 from tests.fakes.schema_sources import field, record
 from tests.fakes.webhook import Webhook
 from tests.waiting import LIMIT_S, wait_until
@@ -725,3 +728,18 @@ def test_a_threshold_and_a_value_keep_their_digits_in_every_result(site):
     assert (info.rule.above, info.exact_value, info.firing[0].exact_value) == (above, value, value)
     assert site.evaluated("equal").state == "ok"
     assert site.admin.test_alert("large", since="10m").exact_peak_value == value
+
+
+def test_a_backtest_that_cannot_count_all_lines_is_incomplete(site, capsys):
+    for user in range(GROUPS_MAX + 1):
+        site.producer.send(site.topic, f"user={user}")
+    site.producer.flush()
+    rule = site.rule("many", above=1, group_by=["user"])
+    with pytest.raises(IncompleteSearchError, match="too many groups"):
+        site.admin.test_alert(rule, since="1m")
+    assert site.admin.test_alert(rule, since="1m", allow_partial=True).is_incomplete
+    command = (
+        f"alert test many {site.topic} --above 1 --since 1m -b {site.cluster.bootstrap_servers}"
+    )
+    assert (main(command.split()), main([*command.split(), "--by", "user"])) == (0, 2)
+    assert capsys.readouterr().err.count("too many groups") == 1
