@@ -75,7 +75,7 @@ class BelowCondition(ExpectingCondition):
             return window.groups
         return {
             key: group
-            if (group := window.groups.get(key)) and group.value is not None
+            if (group := window.groups.get(key)) and (group.value is not None or group.is_nan)
             else WindowGroup(labels, group.count if group else 0, 0, 0, 0)
             for key, labels in expected.items()
         }

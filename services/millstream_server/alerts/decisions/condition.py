@@ -129,7 +129,7 @@ def update_value(rule: EvaluatedRule, alert: Alert, window: QueryWindow, key: Ke
     alert.has_overlaps |= window.has_overlaps
     if group is not None:
         alert.count = group.count
-        alert.value = rule.empty_value if group.value is None else group.value
+        alert.value = rule.empty_value if group.value is None and not group.is_nan else group.value
         alert.shifts = alert.shifts.joined(group.shifts)
     else:
         alert.count = 0

@@ -36,6 +36,8 @@ class ThresholdCondition(RuleCondition):
         verdict = WindowVerdict(value=state.rule.empty_value)
         if worst := highest([each for each in window.groups.values() if each.value is not None]):
             verdict.value, verdict.exact_value = worst.value, worst.exact_value
+        elif any(group.is_nan for group in window.groups.values()):
+            verdict.value = None
         windows = (*earlier, window)
         exceeded: dict[Key, list[QueryWindow]] = {}
         for judged in windows:

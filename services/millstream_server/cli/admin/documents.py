@@ -7,14 +7,18 @@ from decimal import Decimal
 from enum import Enum
 from typing import Any
 
+from millstream_server.runtime.text.json_numbers import json_number
+
 
 def document(value: Any) -> Any:
     """Convert a value to numbers, text, lists and dictionaries, with names in camelCase, bytes in
     base64, decimals as text, and enum values by name."""
     if isinstance(value, Enum):
         return value.name
-    if value is None or isinstance(value, (bool, int, float, str)):
+    if value is None or isinstance(value, (bool, int, str)):
         return value
+    if isinstance(value, float):
+        return json_number(value)
     if isinstance(value, Decimal):
         return format(value, "f")
     if isinstance(value, bytes):

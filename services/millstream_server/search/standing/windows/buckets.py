@@ -119,17 +119,18 @@ class TimeBuckets:
     def _group(self, tally: GroupTally) -> WindowGroup:
         value: float | None = tally.count
         digits = ""
+        is_nan = False
         if self._plan is not None and tally.partial is not None:
             [result] = self._plan.results(tally.partial)
             # Opposite infinities add up to NaN, which is neither above nor below a threshold.
-            is_number = result.HasField("value") and not math.isnan(result.value)
-            value = result.value if is_number else None
+            is_nan = math.isnan(result.value)
+            value = result.value if result.HasField("value") and not is_nan else None
             digits = result.large_integer or result.exact_decimal
             if self._plan.statistics[0].function == "avg":
                 digits = tally.partial.inputs[0].long_average()
         last_ms = unpacked(tally.newest[-1]).time_ms
         return WindowGroup(
-            tally.labels, tally.count, value, tally.first_ms, last_ms, tally.shifts, digits
+            tally.labels, tally.count, value, tally.first_ms, last_ms, tally.shifts, digits, is_nan
         )
 
     def _parts(self, start_ms: int, end_ms: int, levels: int = _LEVELS) -> Iterator[PeriodTallies]:

@@ -87,6 +87,8 @@ class WindowGroup(Struct, frozen=True, gc=False):
     shifts: TimeShifts = NO_SHIFTS
     #: ``value`` in plain decimal notation, if the double may lack some of its digits.
     exact_value: str = ""
+    #: True if opposite infinities left no ``value``. Unlike a sum of nothing, that is not zero.
+    is_nan: bool = False
 
 
 class WindowGap(NamedTuple):

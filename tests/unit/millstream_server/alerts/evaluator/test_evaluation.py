@@ -1,6 +1,8 @@
 """Rules on real brokers: late lines, mistakes, backtests, health and failovers."""
 
 import json
+import math
+import struct
 import threading
 import time
 import urllib.request
@@ -32,6 +34,7 @@ from millstream_server.alerts.decisions import machine, new_pattern, silence
 from millstream_server.alerts.decisions import rule as rule_module
 from millstream_server.alerts.delivery.payloads.text import iso_time
 from millstream_server.alerts.evaluator import backtest, pattern_names, publisher, rule_runner, term
+from millstream_server.cli.admin.documents import document
 from millstream_server.cli.main import main
 from millstream_server.search.standing.arrivals import clocks
 from millstream_server.search.standing.arrivals import topic as arrivals
@@ -743,3 +746,34 @@ def test_a_backtest_that_cannot_count_all_lines_is_incomplete(site, capsys):
     )
     assert (main(command.split()), main([*command.split(), "--by", "user"])) == (0, 2)
     assert capsys.readouterr().err.count("too many groups") == 1
+
+
+def infinity_writer(site):
+    """Return a function that stores an event whose ``x`` is an infinity."""
+    schema = Schema(json.dumps(record("Reading", field("x", "double"))))
+    schema_id = site.admin.register_schema(f"{site.topic}-value", schema).version.id
+    return lambda x, time_ms=None: site.producer.send_and_wait(
+        site.topic, struct.pack(">bi", 0, schema_id) + struct.pack("<d", x), timestamp_ms=time_ms
+    )
+
+
+def test_a_sum_of_opposite_infinities_is_not_below_a_threshold(site):
+    write = infinity_writer(site)
+    start_ms = now_ms() - HOUR_MS
+    for minute in range(0, 61, 5):
+        for x in (math.inf, -math.inf):
+            write(x, start_ms + minute * 60_000)
+    rule = site.rule("low", statistic="sum(x)", below=5, window_ms=900_000)
+    result = site.admin.test_alert(rule, since="30m")
+    assert (result.firings_total, result.peak_value) == (0, None)
+
+
+def test_an_infinite_value_reaches_the_webhook_and_the_history(site):
+    write = infinity_writer(site)
+    site.create("endless", statistic="sum(x)", above=5)
+    write(math.inf)
+    assert site.received(rule="endless", status="firing")["value"] == "Infinity"
+    assert site.last_firing("endless").value == math.inf
+    assert document(site.admin.list_alert_history("endless"))[0]["value"] == "Infinity"
+    write(-math.inf)
+    assert site.received(rule="endless", status="resolved")["value"] is None
