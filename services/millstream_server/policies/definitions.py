@@ -6,7 +6,7 @@ from copy import deepcopy
 from msgspec.structs import replace
 
 from millstream.v1 import policy_service_pb2 as pb
-from millstream_metadata.exact_case import policy_in_any_case
+from millstream_metadata.exact_case import in_any_case, policy_in_any_case
 from millstream_metadata.image import INTERNAL_TOPICS, Image, TopicState
 from millstream_metadata.metadata_version import EXACT_CASE_VERSION
 from millstream_metadata.topics import search_mode
@@ -125,8 +125,19 @@ def condition_of(policy: pb.Policy) -> str:
 
 
 def query_of(policy: pb.Policy) -> str:
-    """Return a query for the lines that a policy selects, or in which its mask finds a value."""
+    """Return a query for the lines that a policy selects, or in which its mask finds a value. A
+    mask ignores letter case even in events."""
     where = condition_of(policy)
+    return _query_with(policy, where if removes_lines(policy) else in_any_case(where))
+
+
+def preview_query(policy: pb.Policy) -> str:
+    """Like ``query_of``, for a search that reads it as the policy does. It adds no ``case=<any>``,
+    which a leader of 0.7.0 does not know."""
+    return _query_with(policy, condition_of(policy))
+
+
+def _query_with(policy: pb.Policy, where: str) -> str:
     if removes_lines(policy):
         return where
     values = query_of_mask(mask_rule(policy, b""))

@@ -31,6 +31,7 @@ from millstream_server.policies.definitions import (
     as_applied,
     condition_of,
     mentions_for,
+    preview_query,
     query_of,
     topic_rules,
 )
@@ -93,7 +94,7 @@ class PolicyPreviews:
         response.warnings.extend(self._definition_warnings(policy, caller))
         request = search_pb.SearchRequest(
             topics=self._searched_entries(policy, caller),
-            query=_as_policy_reads(response.query, policy),
+            query=_as_policy_reads(preview_query(policy), policy),
             since=since,
             until=until,
         )
@@ -222,7 +223,7 @@ class PolicyPreviews:
         caller: Caller,
     ) -> None:
         masked = deepcopy(request)  # The checks append terms, which bind more tightly than OR.
-        masked.query = _as_policy_reads(f"({response.query})", record.policy)
+        masked.query = _as_policy_reads(f"({preview_query(record.policy)})", record.policy)
         checks = self._parser_checks(record, caller)
         response.warnings.extend(await checks.on_stored_lines(masked, response.topics))
 

@@ -10,11 +10,13 @@ from msgspec.structs import astuple, replace
 from millstream.shared.search.extractions import extracting_query
 from millstream.v1.erasure_service_pb2 import PlanErasureRequest
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
+from millstream.v1.policy_service_pb2 import Policy
 from millstream_metadata.exact_case import in_any_case
 from millstream_metadata.metadata_version import EXACT_CASE_VERSION
 from millstream_server.logs.fields.extraction.parsed_line import ParsedLine
 from millstream_server.logs.masking.rule import MaskRule
 from millstream_server.logs.parsers.matching.parser_set import ONLY_EVENTS
+from millstream_server.policies.definitions import query_of
 from millstream_server.policies.rewriting.messages import PolicyRule
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.search.language.parser import (
@@ -232,3 +234,19 @@ async def test_a_broker_ignores_letter_case_in_searches_until_the_version_rises(
     plan = [response async for response in responses][-1].plan
     assert (plan.record_counts, plan.remaining_places) == ({"vouchers": 1}, [])
     assert any(text.startswith("1 event differs from the query only in") for text in plan.warnings)
+
+
+@pytest.mark.parametrize(
+    ("where", "kinds"),
+    [
+        ("code=aB3x", {WANTED, TWIN}),
+        ("case=<any> code=aB3x", {WANTED, TWIN}),
+        ("code=none OR code=ab3x", {WANTED, TWIN}),
+        ("NOT code=aB3x", {OTHER}),
+    ],
+)
+async def test_the_erasure_that_a_mask_suggests_ignores_letter_case(tmp_path, where, kinds):
+    contents, events = vouchers()
+    query = query_of(Policy(name="p", where=where, mask={"fields": ["code"]}))
+    for log in logs_in_all_tiers(tmp_path, contents[:3], events):
+        assert await erased(log, query) == (kinds, 0)
