@@ -518,7 +518,6 @@ def test_conditions_on_the_level_of_events_agree_with_a_search(client, sql, topi
     expected = [len(list(search(topics.split(","), one, **client))) for one in conditions.values()]
     assert rows_of(result) == [tuple(expected)]
     assert "known level" not in result[2]
-    assert ("both log lines and events" in result[2]) == ("," in topics)
 
 
 @pytest.mark.parametrize("topics", ["grades", "grades,logs_of_grades"])

@@ -54,6 +54,7 @@ class Catalog:
             if summary.name not in (*CORE_COLUMNS, *DERIVED_FIELDS):
                 name = column_name_of(summary.name)
                 column = self._columns.setdefault(folded(name), FieldColumn(name))
+                column.tally.is_amount = folded(name) in self._needs.amounts
                 if summary.name not in column.field_names:
                     column.add_field(summary)
 

@@ -85,6 +85,8 @@ def field_name_of(column_name: str) -> str:
 class ValueTally:
     """Counts the values of a column that fit each type."""
 
+    #: True if the SQL calculates with the column, so that 19.9 and 19.90 are the same value.
+    is_amount: bool = False
     total: int = 0
     fitting: Counter[str] = field(default_factory=Counter)
     _has_events: bool = False
@@ -138,9 +140,14 @@ class ValueTally:
         return self._kind == _DECIMAL
 
     @property
+    def has_numbers(self) -> bool:
+        """True if some value is a number."""
+        return self.fitting[_DECIMAL] + self.fitting[_DOUBLE] > 0
+
+    @property
     def is_mixed(self) -> bool:
         """True if the column is text, although it has numbers."""
-        return self.is_text and self.fitting[_DECIMAL] + self.fitting[_DOUBLE] > 0
+        return self.is_text and self.has_numbers
 
     def typed(self, source: str) -> str:
         """Return the SQL that converts the text in the column ``source`` to ``sql_type``."""
@@ -148,7 +155,7 @@ class ValueTally:
 
     @property
     def _kind(self) -> str:
-        if not self.total or self._merges_labels():
+        if not self.total or (not self.is_amount and self._merges_labels()):
             return _TEXT
         kinds = [kind for kind in _VALUES_BY_TYPE if self.fitting[kind] == self.total]
         if _DOUBLE in kinds and self._rounds:

@@ -121,7 +121,7 @@ class Database:
         """Create the table with these lines. Their values replace the columns' tallies."""
         estimates = [column.tally for column in selection.fields]
         for column in selection.fields:
-            column.tally = ValueTally()
+            column.tally = ValueTally(is_amount=column.tally.is_amount)
         self._write(selection, hit_lists)
         for column, estimate in zip(selection.fields, estimates, strict=True):
             if not column.tally.total:

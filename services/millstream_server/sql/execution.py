@@ -41,9 +41,9 @@ _TWO_LEVELS = (
     "a topic also has a column level, so the levels of logs would be compared as plain text; "
     "use --query 'level>=warning', or name the level of only one table, as in logs.level"
 )
-_MIXED_LEVELS = (
-    "both log lines and events have a level, so the column is text that is ordered by severity; "
-    "for the events' own values, use @written.level or select only their topics"
+_NUMBERS_AS_LEVELS = (
+    "events have numbers as their level, which cannot be ordered among the severities of log "
+    "lines; select only one kind of topic, or write try_cast(level as double)"
 )
 
 
@@ -254,10 +254,14 @@ class Execution:
     def _with_levels(self, text: str, selection: Selection) -> str:
         events, warn = self._database.event_levels, self._level_warnings.append
         is_own = "level" in self._own_aliases
-        text = with_level_conditions(text, warn, events, has_own_level=is_own)
-        if events.exist and events.has_severities and "level" in selection.named:
-            warn(_MIXED_LEVELS)
-        return text if events.are_alone else with_level_order(text, self._database)
+        others = {*selection.named, *self._topics.columns} - {"level", *self._own_aliases}
+        text = with_level_conditions(text, warn, events, others, has_own_level=is_own)
+        if events.are_alone:
+            return text
+        ordered = with_level_order(text, self._database)
+        if ordered != text and events.column.tally.has_numbers:
+            raise UsageError(_NUMBERS_AS_LEVELS)
+        return ordered
 
     def _with_exact_numbers(self, text: str, columns: list[FieldColumn]) -> str:
         mixed = {folded(column.name) for column in columns if column.tally.is_mixed}

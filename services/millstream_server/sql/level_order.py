@@ -17,7 +17,7 @@ import duckdb
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.formats.level_names import LEVELS
-from millstream_server.sql.columns import folded
+from millstream_server.sql.columns import folded, sql_literal
 from millstream_server.sql.database import Database
 from millstream_server.sql.statement import nodes_of
 from millstream_server.sql.syntax import (
@@ -29,11 +29,7 @@ from millstream_server.sql.syntax import (
     orders_of,
 )
 
-_RANKS = " ".join(f"WHEN '{names[0]}' THEN {rank}" for rank, names in enumerate(LEVELS))
-_KEY = (
-    "CASE WHEN {0} IS NOT NULL THEN struct_pack("
-    f"severity := CASE lower({{0}}::VARCHAR) {_RANKS} ELSE -1 END, written := {{0}}) END"
-)
+_RANKS = {names[0]: rank for rank, names in enumerate(LEVELS)}
 _ORDERING = rf"(?:min|max|greatest|least|{BY_SECOND_ARGUMENT.pattern})"
 _ORDERED_LEVEL = re.compile(
     rf"\b(?:{_ORDERING}\s*\(|order\s+by\b)[^();]*\blevel\b(?!:)", re.IGNORECASE
@@ -118,7 +114,7 @@ class _Rewriter:
                 level = self._syntax.text(value)
                 if node.get("aggregate_handling") == "FORCE_AGGREGATES" and not _is_extreme(value):
                     level = f"any_value({level})"  # `group by all` does not cover the key.
-                order["expression"] = self._syntax.expression(_KEY.format(level))
+                order["expression"] = self._syntax.expression(self._key(level))
 
     def order_extremes(self, tree: Node) -> None:
         """Rewrite ``min``, ``max`` and ``arg_max``. The columns of a query keep their names."""
@@ -128,13 +124,24 @@ class _Rewriter:
             if _is_extreme(node):
                 level = syntax.text(arguments_of(node)[0])
                 syntax.replace_call(
-                    node, f"arg_{node['function_name']}({level}, {_KEY.format(level)})"
+                    node, f"arg_{node['function_name']}({level}, {self._key(level)})"
                 )
             elif _is_by_level(node):
                 argument = arguments_of(node)[1]
-                key = syntax.expression(_KEY.format(syntax.text(argument)))
+                key = syntax.expression(self._key(syntax.text(argument)))
                 argument.clear()
                 argument.update(key)
+
+    def _key(self, level: str) -> str:
+        """Return the SQL by which a level is sorted. Events keep spellings such as ``warn``."""
+        ranks = _RANKS | {
+            name.lower(): rank for name, rank in self._database.event_levels.ranks.items()
+        }
+        cases = " ".join(f"WHEN {sql_literal(name)} THEN {rank}" for name, rank in ranks.items())
+        return (
+            f"CASE WHEN {level} IS NOT NULL THEN struct_pack("
+            f"severity := CASE lower({level}::VARCHAR) {cases} ELSE -1 END, written := {level}) END"
+        )
 
     def _column_names(self, query: Node) -> list[str] | None:
         """Return None for a subquery that is not valid on its own."""

@@ -13,13 +13,14 @@ matches only in its own letter case.
 
 import operator
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.logs.formats.level_names import LEVELS, rank_of
-from millstream_server.sql.columns import sql_literal
+from millstream_server.sql.columns import folded, sql_literal
 from millstream_server.sql.event_levels import EventLevels
-from millstream_server.sql.statement import TOKEN
+from millstream_server.sql.operands import compared_names
+from millstream_server.sql.statement import TOKEN, readings_of
 
 _NAMES = [names[0].upper() for names in LEVELS]
 _ORDERS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
@@ -44,24 +45,20 @@ _CONDITION = re.compile(
 # These match the text before or after a string. `->` and `->>` are operators of JSON.
 _ORDER_BEFORE = re.compile(r"(?:(?<![-<>])[<>]=?|\bbetween)[\s(]*\Z", re.IGNORECASE)
 _ORDER_AFTER = re.compile(r"\s*(?:<(?!>)|>|(?:not\s+)?between\b)", re.IGNORECASE)
-_EQUALITY_BEFORE = re.compile(
-    r"(?:=|<>|\bwhen|\bin\s*[(\[](?:\s*'[^']*'\s*,)*)\s*\Z", re.IGNORECASE
-)
-_EQUALITY_AFTER = re.compile(r"\s*(?:!?=|<>)")
-# An expression of the level that the text before a string compares with it.
-_LEVEL_BEFORE = re.compile(
-    rf"(?:\(\s*{_NAME}\s*(?:,[^()]*)?\)[\s)]*(?:[!=]?=|<>|(?:not\s+)?in\s*[(\[][^()]*)"
-    rf"|\bcase\s+{_NAME}\s(?:(?!\b(?:case|end)\b).)*\bwhen)\s*\Z",
-    re.IGNORECASE | re.DOTALL,
-)
 _KNOWN = f"the levels are {', '.join(_NAMES)}"
 
 
 def with_level_conditions(
-    text: str, warn: Callable[[str], None], events: EventLevels, *, has_own_level: bool
+    text: str,
+    warn: Callable[[str], None],
+    events: EventLevels,
+    other_columns: Collection[str],
+    *,
+    has_own_level: bool,
 ) -> str:
     """Return SQL that also accepts the usual name of each level, and compares by severity. Raises
-    UsageError for a comparison with an unknown level, unless the column may have other values."""
+    UsageError for a comparison with an unknown level, unless the column may have other values.
+    ``other_columns`` has the folded names that are certainly no alias of ``level``."""
     has_other_values = has_own_level or events.exist
     # With events, the column has no collation that ignores case.
     folds_case = events.exist and not has_own_level
@@ -107,7 +104,7 @@ def with_level_conditions(
 
     def comparison(found: re.Match[str]) -> str:
         for literal in filter(None, found.group("left", "right", "low", "high")):
-            if has_other_values and rank_of(literal[1:-1]) is None:
+            if (has_own_level or events.are_alone) and rank_of(literal[1:-1]) is None:
                 if not events.are_alone:
                     warn(f"{literal} is not a known level, so it is compared alphabetically")
                 return found[0]
@@ -126,8 +123,8 @@ def with_level_conditions(
             in_any_case = f"{column} IN ({of_lines}) AND {column} ILIKE {pattern}"
             return f"({found['unlike'] or ''}({column} LIKE {pattern} OR {in_any_case}))"
         if not found["column"]:
-            if not events.are_alone and (warning := _warning_of_plain_text(found)):
-                warn(warning)
+            if not events.are_alone:
+                _check_plain_text(found, events, other_columns)
             return found[0]
         is_ordered = found["low"] or (found["sign"] or found["left_sign"]) in _ORDERS
         return comparison(found) if is_ordered else equality(found)
@@ -135,9 +132,10 @@ def with_level_conditions(
     return _CONDITION.sub(replacement, text)
 
 
-def _warning_of_plain_text(token: re.Match[str]) -> str | None:
-    """Return a warning if SQL compares a level's name as plain text with another column, which may
-    be an alias. Raises UsageError if it would miss levels, or compare their order."""
+def _check_plain_text(
+    token: re.Match[str], events: EventLevels, other_columns: Collection[str]
+) -> None:
+    """Raise UsageError if a string would miss levels, or compare their order."""
     if re.search(r"(?<!\\)[a-z]", token["pattern"] or "") and "(?i)" not in token["pattern"]:
         raise UsageError(
             f"known levels are in upper case, so {token['pattern']} would not match them; begin "
@@ -145,25 +143,23 @@ def _warning_of_plain_text(token: re.Match[str]) -> str | None:
         )
     literal, text = token[0], token.string
     rank = rank_of(literal[1:-1]) if literal.startswith("'") else None
-    if rank is None:
-        return None
-
-    def is_beside(before: re.Pattern[str], after: re.Pattern[str]) -> bool:
-        return bool(before.search(text, 0, token.start()) or after.match(text, token.end()))
-
-    if text.startswith("::", token.end()):
-        return None
-    if is_beside(_ORDER_BEFORE, _ORDER_AFTER):
+    if rank is None or text.startswith("::", token.end()):
+        return
+    if _ORDER_BEFORE.search(text, 0, token.start()) or _ORDER_AFTER.match(text, token.end()):
         raise UsageError(
             f"{literal} would be compared alphabetically; only the bare column compares by "
             f"severity, as in level >= {literal}. To compare text, write {literal}::text"
         )
-    if literal[1:-1].upper() != _NAMES[rank] and is_beside(_EQUALITY_BEFORE, _EQUALITY_AFTER):
-        advice = f"{literal} is compared as plain text; if it means a level, write '{_NAMES[rank]}'"
-        if _LEVEL_BEFORE.search(text, 0, token.start()):
-            raise UsageError(f"{advice}, and otherwise {literal}::text")
-        return advice
-    return None
+    if literal[1:-1].upper() == _NAMES[rank] and not events.exist:
+        return
+    for reference in compared_names(token):
+        names = {folded(name) for name in (*reference, *readings_of(reference))}
+        if folded(reference[-1]) == "level" or names.isdisjoint(other_columns):
+            form = f"level = {literal}" if events.exist else f"'{_NAMES[rank]}'"
+            raise UsageError(
+                f"{literal} is compared as plain text; if it means a level, write {form}, and "
+                f"otherwise {literal}::text"
+            )
 
 
 def _matching_ranks(found: re.Match[str]) -> list[int]:
@@ -181,5 +177,5 @@ def _matching_ranks(found: re.Match[str]) -> list[int]:
 def _rank(literal: str) -> int:
     rank = rank_of(literal[1:-1])
     if rank is None:
-        raise UsageError(f"{literal} is not a level; {_KNOWN}")
+        raise UsageError(f"{literal} is not a level; {_KNOWN}. To compare text, write level::text")
     return rank

@@ -22,6 +22,13 @@ TOKEN = re.compile(
     rf"|(?P<name>{_NAME})",
     re.DOTALL,
 )
+# Other tokens are matched only so that no calculation is found within them.
+_CALCULATION = re.compile(
+    r"--[^\n]*|/\*.*?\*/|'[^']*'"
+    rf"|\b(?:sum|avg|round)\s*\(\s*({_NAME})\s*[,)]|[-*/+]\s*({_NAME})"
+    rf"|({_NAME})(?=\s*(?:[*+]|/(?!\*)|-(?![->])))|{_NAME}",
+    re.IGNORECASE | re.DOTALL,
+)
 _PLAIN_COLUMN = rf"(?:\*|{_NAME}(?:\s+as\s+{_PART})?)"
 _FIRST_ROWS = re.compile(
     rf"\s*(?:select\s+{_PLAIN_COLUMN}(?:\s*,\s*{_PLAIN_COLUMN})*\s+)?"
@@ -40,6 +47,8 @@ class Needs:
     references: Sequence[Reference]
     # The folded names that the SQL defines with AS, and the columns of its topics.
     aliases: Collection[str]
+    # The folded names with which the SQL calculates, as in `sum(price)` or `price * 2`.
+    amounts: Collection[str]
     # The SQL also reads columns that it does not name, as `select *` does.
     all_columns: bool
     # The number of lines that suffice. None: the SQL needs all lines.
@@ -63,6 +72,11 @@ def needs_of(text: str, syntax_tree: dict[str, Any] | None) -> Needs:
     return Needs(
         references=list(dict.fromkeys(references)),
         aliases={folded(node["alias"]) for node in nodes if node.get("alias")},
+        amounts={
+            folded(name)
+            for found in _CALCULATION.finditer(text)
+            for name in readings_of(parts_of("".join(found.groups(""))))
+        },
         all_columns=all_columns,
         lines_max=max(1, int(first_rows["limit"])) if first_rows else None,
         is_description=bool(_DESCRIPTION.fullmatch(text)),

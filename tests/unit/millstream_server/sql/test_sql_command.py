@@ -46,6 +46,11 @@ def access_line(n):
 @pytest.fixture(scope="module")
 def address():
     with Cluster(log_retention_ms=-1) as cluster:
+        with millstream.Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            events = {"search.mode": "events"}
+            admin.create_topics(
+                [millstream.NewTopic(name, 1, configs=events) for name in ("grades", "tanks")]
+            )
         with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
             for n in range(REQUESTS):
                 producer.send("logs.nginx", access_line(n), timestamp_ms=NOON_MS + 1000 * n)
@@ -56,6 +61,10 @@ def address():
             for text in ("1.1", "1.10"):
                 names = ("version", "app.version", "apiVersion", "conversion")
                 producer.send("versions", json.dumps(dict.fromkeys(names, text)), partition=0)
+            for level in ("warn", "fine", "gold"):
+                producer.send("grades", json.dumps({"level": level}))
+            producer.send("tanks", json.dumps({"level": 100}))
+            producer.send("notes", json.dumps({"level": "info"}))
             for ref in ("101", "102", "99", "A-7", "B-9"):
                 producer.send("paid", json.dumps({"message": "paid", "order_ref": ref}))
             frequent = {f"field{n}": n for n in range(1100)}
@@ -241,7 +250,9 @@ def test_a_condition_on_an_alias_named_level_finds_its_values(rows, name, other,
         ("case level when 'info' then false when 'warn' then true end", 2, "write 'WARNING'"),
         ("trim(level) in ('error', 'warn')", 2, "write 'WARNING'"),
         ("coalesce(level, 'info') != 'warn'", 2, "write 'WARNING'"),
-        ("trim(level) = 'ERROR' or service = 'warn'", 0, "if it means a level"),
+        ("trim(level) = 'ERROR' or service = 'warn'", 0, "Read "),
+        ("level::text = 'warn'", 2, "write 'WARNING'"),
+        ("'warn' = level.trim()", 2, "write 'WARNING'"),
     ],
 )
 def test_a_condition_that_would_miss_the_intended_levels_fails(run, condition, code, message):
@@ -557,3 +568,45 @@ def test_a_signal_stops_a_running_query_and_removes_its_files(address, tmp_path,
             process.kill()
     assert process.returncode in (128 + number, -number)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("sql", "code"),
+    [
+        ("select level as kind from logs where kind = 'warn'", 2),
+        ("select level service from logs where service = 'warn'", 2),
+        ("from (select level from logs) t(kind) where kind not in ('error', 'warn')", 2),
+        ("set threads = 1; from (select level kind from logs) where 'warn' = kind", 2),
+        ("select level kind, case kind when 'error' then 1 when 'warn' then 2 end from logs", 2),
+        ("select level as kind from logs where kind = 'WARNING'", 0),
+        ("select level, lower(l.service) = 'warn' from logs l", 0),
+        ("select level, case service when 'a' then level when 'warn' then 'b' end from logs", 0),
+        ("select level from logs where @written.level = 'warn' order by level", 0),
+    ],
+)
+def test_an_alias_of_the_level_is_not_compared_with_another_spelling(run, sql, code):
+    found, _, err = run(sql)
+    assert (found, "plain text" in err) == (code, bool(code)), err
+
+
+def test_the_levels_of_events_and_log_lines_are_ordered_together_or_not_at_all(run, rows):
+    ordered = rows("select level from logs order by level", "-t", "grades,notes")
+    assert ordered == [("gold",), ("fine",), ("INFO",), ("warn",)]
+    for sql, topics, message in (
+        ("from logs where level > 'gold'", "grades,notes", "'gold' is not a level"),
+        ("from logs where trim(level) = 'info'", "grades,notes", "write level = 'info'"),
+        ("select max(level) from logs", "tanks,notes", "numbers as their level"),
+    ):
+        code, _, err = run(sql, "-t", topics)
+        assert (code, message in err) == (2, True), err
+
+
+@pytest.mark.parametrize(
+    "amount", ["sum(conversion)", "sum(1 * l.conversion)", "max(conversion*2)"]
+)
+def test_a_column_with_two_spellings_of_a_number_is_numeric_in_a_calculation(rows, amount):
+    assert rows(f"select {amount} from logs l", "-t", "versions") == [(2.2,)]
+
+
+def test_a_sum_of_comparisons_keeps_two_spellings_of_a_number_apart(rows):
+    assert rows("select sum(conversion = '1.10') from logs", "-t", "versions") == [(1,)]
