@@ -74,6 +74,9 @@ A time may be in the notation of any example, or a number of seconds, millisecon
 `01/02/2026` is in January, `01.02.2026` is in February, and `26/01/02` starts with the year. A date without a year is the most recent such date.
 A number must lie between 2001 and 2128, and any other time within the [limits](limits.md#records-and-requests).
 
+A date in the message of JSON or logfmt is not the line's time, unless the message is a forwarded log line. For example,
+`{{"message": "2026-01-31 12:00:00 ERROR no stock"}}` has a time, but `{{"level": "error", "message": "2026-01-31 12:00:00 is too late"}}` has none.
+
 `CST` and `IST` mean the sender's configured zone if it has that name. Otherwise the arrival time, or a file's modification time, decides between their meanings. The
 defaults are US Central and India.
 """

@@ -57,6 +57,8 @@ EVENT = Format(name="event", title="event", samples=())
 LOGFMT = Format(name="logfmt", title="logfmt", samples=())
 #: The keys that may hold the message of an object.
 MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
+#: The keys that may hold the level of an object.
+LEVEL_KEYS = frozenset(("level", *ALIASES["level"]))
 #: The JSON formats whose keys change how an object is read, with their first key and all keys.
 KEYED_ROWS = [
     (row.keys[0], set(row.keys), row)
@@ -80,7 +82,6 @@ _CODES = {
     row.name: row.codes for row in (*JSON_FORMATS, *ACCESS_FORMATS, *TEXT_FORMATS) if row.codes
 }
 _TEXT_ORDER = {row.name: index for index, row in enumerate(TEXT_FORMATS)}
-_LEVEL_KEYS = frozenset(("level", *ALIASES["level"]))
 
 
 class Layer(msgspec.Struct):
@@ -209,7 +210,7 @@ def object_layer(fields: dict[str, Any]) -> Layer:
 
 def status_rank(row: AccessFormat, fields: dict[str, Any], message: str | None) -> int | None:
     """Return the rank for the status of an access line in JSON, unless the line states a level."""
-    stated = fields.keys() & _LEVEL_KEYS
+    stated = fields.keys() & LEVEL_KEYS
     if row.fixed_level and fields.get("level") == row.fixed_level:
         stated.remove("level")
     if stated or (message and _states_level(visible_text(message))):
@@ -221,7 +222,7 @@ def _states_level(message: str) -> bool:
     layer = recognize(message)
     if layer and layer.rank is not None and not layer.format.is_wrapper:
         return True
-    return not _LEVEL_KEYS.isdisjoint(
+    return not LEVEL_KEYS.isdisjoint(
         [*parse_pairs(message).pairs, *(layer.fields if layer else ())]
     )
 

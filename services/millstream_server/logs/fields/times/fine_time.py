@@ -24,7 +24,9 @@ def nanos_of(value: bytes | None, timestamp_ms: int) -> int:
         return 0
     if timestamp_ms not in TIMESTAMPS_MS:
         return 0
-    time_ns = line_time_ns(value.decode("utf-8", "replace"), UTC, timestamp_ms * NANOS_PER_MS)
+    text = value.decode("utf-8", "replace")
+    # A time in the message that agrees with the timestamp is the line's own.
+    time_ns = line_time_ns(text, UTC, timestamp_ms * NANOS_PER_MS, with_mentions=True)
     if time_ns is None:
         return 0
     time_ms, nanos = divmod(time_ns, NANOS_PER_MS)

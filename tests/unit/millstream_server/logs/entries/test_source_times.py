@@ -167,3 +167,36 @@ def test_one_line_with_a_format_does_not_end_the_unformatted_times_of_a_source()
     lines = [f"web7 | 7 [2026-03-05 10:20:0{second}] {word}" for second, word in enumerate(words)]
     expected = [ms(f"2026-03-05 10:20:0{second}") for second in range(4)]
     assert times(lines, "2026-04-01 00:00") == expected
+
+
+@pytest.mark.parametrize("line", ['{{"level":"error","message":"{}"}}', 'level=error msg="{}"'])
+@pytest.mark.parametrize(
+    "message",
+    [
+        "backup of 2025-06-24 14:36:25 is corrupt",
+        "backup of 2025-06-24 14:36:25 failed with ERROR 5",
+        "2025-06-24 14:36:25 backup is corrupt",
+        "2025-06-24 14:36:25 ERROR is the last line of the backup",
+        "2025-06-24T14:36:25.123456789Z is too late",
+        "Jun 24 14:36:25 backup failed: corrupt",
+        "no backup for time=2025-06-24T14:36:25Z",
+    ],
+)
+def test_a_date_that_a_message_mentions_is_not_the_time_of_its_line(line, message):
+    now = "2026-01-31 12:00:00"
+    assert times([line.format(message)], now) == [ms(now)]
+
+
+@pytest.mark.parametrize(
+    ("line", "utc"),
+    [
+        ('{"message":"2025-06-24 14:36:25 is too late"}', "2026-01-31 12:00:00"),
+        ('{"message":"2025-06-24 14:36:25 ERROR no stock"}', "2025-06-24 14:36:25"),
+        ('{"message":"Jun 24 14:36:25 web cart[7]: no stock"}', "2025-06-24 14:36:25"),
+        ('{"log":"2025-06-24 14:36:25 no stock","stream":"stderr"}', "2025-06-24 14:36:25"),
+        ('{"level":"info","message":"ts=2025-06-24T14:36:25Z msg=paid"}', "2025-06-24 14:36:25"),
+        ("logger=cart t=2025-06-24T14:36:25Z level=info msg=paid", "2025-06-24 14:36:25"),
+    ],
+)
+def test_a_message_has_a_time_only_if_it_is_a_forwarded_line(line, utc):
+    assert times([line], "2026-01-31 12:00:00") == [ms(utc)]
