@@ -1,5 +1,6 @@
 """``Delivery`` sends lines in runs, and singles out those that cannot be delivered."""
 
+import json
 from collections import defaultdict
 from operator import attrgetter
 
@@ -52,6 +53,24 @@ def test_lines_are_split_again_if_the_limit_is_lower_than_the_producer_knew(monk
             lines[dict(hit.headers).get("split_line", hit.offset)] += hit.value
     assert sorted(lines.values()) == sorted(values)
     assert (sum(settled), delivery.rejected) == (5, 0)
+
+
+def test_every_piece_of_a_json_line_is_found_by_its_service_and_host():
+    message = "word " * 1_000 + "needle " + "word " * 1_000
+    value = json.dumps({"message": message, "service": "big", "host": "web-1"}).encode()
+    with Cluster(message_max_bytes=2_000) as cluster:
+        options = {"bootstrap_servers": cluster.bootstrap_servers}
+        delivery = Delivery("logs", options, ProblemReporter(lambda text: None))
+        delivery.start()
+        delivery.begin([Line(value, b"key", 1)])
+        try:
+            wait_until(lambda: delivery.advance() and not delivery.is_busy, "all")
+        finally:
+            delivery.close()
+        pieces = list(search("logs", "", **options))
+        assert len(list(search("logs", "service=big host=web-1", **options))) == len(pieces) > 2
+        [hit] = search("logs", "service=big needle", **options)
+    assert hit.offset > 0
 
 
 def test_a_list_with_many_keys_is_split_in_one_call(monkeypatch):
