@@ -45,6 +45,7 @@ async def test_a_comparison_finds_the_infinities_of_events_only(tmp_path, langua
             assert await erased(log, f"x{sign}1") == (set(expected), 0)
             [rest] = (await log.search(f"NOT x{sign}1", count={})).counts
             assert rest.count == len(values) - len(expected)
+            assert await offsets(log, "x=-Infinity") == [1, len(numbers) + 1]
             for bound in inf, -inf:
                 expected = [at for at, x in enumerate(numbers) if compare(x, bound)]
                 assert await offsets(log, f"xs{sign}{spelled(bound)}") == expected
