@@ -1938,8 +1938,10 @@ type TestAlertRuleResponse struct {
 	Suggestion *AlertSuggestion `protobuf:"bytes,8,opt,name=suggestion,proto3" json:"suggestion,omitempty"`
 	// `peak_value` in plain decimal notation, if the double may lack some of its digits.
 	ExactPeakValue string `protobuf:"bytes,9,opt,name=exact_peak_value,json=exactPeakValue,proto3" json:"exact_peak_value,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if the test could not count some lines, so its firings may be wrong. `warnings` has the reasons.
+	IsIncomplete  bool `protobuf:"varint,10,opt,name=is_incomplete,json=isIncomplete,proto3" json:"is_incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TestAlertRuleResponse) Reset() {
@@ -2033,6 +2035,13 @@ func (x *TestAlertRuleResponse) GetExactPeakValue() string {
 		return x.ExactPeakValue
 	}
 	return ""
+}
+
+func (x *TestAlertRuleResponse) GetIsIncomplete() bool {
+	if x != nil {
+		return x.IsIncomplete
+	}
+	return false
 }
 
 // Options that keep a rule from firing and resolving repeatedly.
@@ -2911,7 +2920,7 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x18.millstream.v1.AlertRuleH\x00R\x04rule\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x04 \x01(\tR\x05untilB\t\n" +
-	"\asubject\"\xfa\x02\n" +
+	"\asubject\"\x9f\x03\n" +
 	"\x15TestAlertRuleResponse\x124\n" +
 	"\afirings\x18\x01 \x03(\v2\x1a.millstream.v1.AlertFiringR\afirings\x12#\n" +
 	"\rfirings_total\x18\x02 \x01(\rR\ffiringsTotal\x12\x19\n" +
@@ -2924,7 +2933,9 @@ const file_millstream_v1_alert_service_proto_rawDesc = "" +
 	"\n" +
 	"suggestion\x18\b \x01(\v2\x1e.millstream.v1.AlertSuggestionR\n" +
 	"suggestion\x12(\n" +
-	"\x10exact_peak_value\x18\t \x01(\tR\x0eexactPeakValueB\r\n" +
+	"\x10exact_peak_value\x18\t \x01(\tR\x0eexactPeakValue\x12#\n" +
+	"\ris_incomplete\x18\n" +
+	" \x01(\bR\fisIncompleteB\r\n" +
 	"\v_peak_value\"s\n" +
 	"\x0fAlertSuggestion\x12\x15\n" +
 	"\x06for_ms\x18\x01 \x01(\x04R\x05forMs\x12$\n" +
