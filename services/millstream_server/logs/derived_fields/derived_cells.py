@@ -166,7 +166,7 @@ class _Derivation:
         is_object[self._lines.messages.depths[0].rows] = False
         rows = np.flatnonzero(is_object)
         if len(rows):
-            whole = TextColumn.decoded(buffers.taken(self._lines.raw.values, rows)).texts()
+            whole = TextColumn.decoded(buffers.taken(self._lines.written.raw.values, rows)).texts()
             yield RowTexts(rows, visible_texts(objects_of(whole, len(rows)))[0])
 
     def _durations(self, field: DurationField) -> Objects:

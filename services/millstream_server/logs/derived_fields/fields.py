@@ -314,7 +314,7 @@ class KeyField(PrefixedField):
     leaves the candidates of the prefilter to the line parser."""
 
     def source_values(self, line: ParsedLine) -> LineValues:
-        key = ParsedLine(line.topic, None, line.key, (), is_event=True)
+        key = ParsedLine(line.topic, None, line.resolved_key, (), is_event=True)
         return self.source.read(key) if key.json and self.source.is_in_record else NO_VALUES
 
     def spelled_part(self, text: str) -> str:

@@ -124,7 +124,8 @@ class ShownParts(NamedTuple):
 
 
 def signature_of(line: ParsedLine) -> Signature:
-    """Return the signature of a line."""
+    """Return the signature of a line, which does not depend on the fields that a query adds."""
+    line = line.written
     parts = shown_parts(line)
     traced = traced_text(parts.message, parts.exception, parts.reason)
     text = traced or generalized(parts.statement) or EMPTY_TEXT
@@ -134,6 +135,7 @@ def signature_of(line: ParsedLine) -> Signature:
 
 def example_of(line: ParsedLine) -> str:
     """Return a short text that shows the values which a line's signature omits."""
+    line = line.written
     parts = shown_parts(line)
     chain = traced_in(parts.message, parts.exception, parts.reason)
     if not chain:

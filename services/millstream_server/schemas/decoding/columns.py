@@ -6,7 +6,7 @@ because its block is large.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import repeat
 from typing import NamedTuple
 
@@ -45,6 +45,13 @@ class TooMuchTextError(Exception):
         self.row_count = row_count
 
 
+class WrittenColumns(NamedTuple):
+    """Keys and values without the fields that a resolver has added to their text."""
+
+    keys: pa.Array
+    values: pa.Array
+
+
 class DecodedColumns(NamedTuple):
     """Some rows, of which at least one may name a schema."""
 
@@ -61,6 +68,8 @@ class DecodedColumns(NamedTuple):
     unknown: Counter[SchemaKey]
     #: The schemas that have decoded rows.
     used: set[SchemaUse]
+    #: None if no row has gained a field.
+    written: WrittenColumns | None
 
 
 def decode_columns(
@@ -78,15 +87,17 @@ def decode_columns(
 
     def decoded(
         column: pa.Array, header_name: str, is_alone: Booleans
-    ) -> tuple[pa.Array, Booleans]:
+    ) -> tuple[pa.Array, pa.Array, Booleans]:
+        """Return the lines, the lines as they were written, and the decoded rows."""
         is_decoded = np.zeros(len(column), bool)
         has_header = headers.having(header_name)
         rows = np.flatnonzero(has_header | _has_prefix(column)).tolist()
         if not rows:
-            return column, is_decoded
+            return column, column, is_decoded
         items = buffers.listed(column, None)
         budget = TextBudget()
         decoded_rows: defaultdict[int, list[int]] = defaultdict(list)
+        written_texts: dict[int, bytes] = {}
         own_headers = map(headers.at, rows) if has_header.any() else repeat(())
         parts = zip(rows, own_headers, is_alone[rows].tolist(), strict=False)
         for number, (row, own, alone) in enumerate(parts):
@@ -94,12 +105,14 @@ def decode_columns(
                 raise TooMuchTextError(row)
             if not number % _RESERVE_VALUES:
                 budget.set_reserve(_RESERVE_BYTES)
-            text, schema_id, problem, key = decode_part(
+            text, schema_id, problem, key, written = decode_part(
                 items[row], own, header_name, schemas, budget, alone, resolver
             )
             if text is not None:
                 items[row] = text
                 decoded_rows[schema_id].append(row)
+                if written is not None:
+                    written_texts[row] = written
                 continue
             if problem:
                 is_unreadable[row] = True
@@ -108,13 +121,34 @@ def decode_columns(
         for schema_id, own_rows in decoded_rows.items():
             used.add((schema_id, header_name == KEY_SCHEMA_HEADER))
             is_decoded[own_rows] = True
-        return buffers.binary_array(items) if decoded_rows else column, is_decoded
+        resolved = buffers.binary_array(items) if decoded_rows else column
+        for row, written in written_texts.items():
+            items[row] = written
+        return resolved, buffers.binary_array(items) if written_texts else resolved, is_decoded
 
-    lines, is_event = decoded(values, VALUE_SCHEMA_HEADER, np.zeros(len(values), bool))
-    key_lines, has_decoded_key = decoded(keys, KEY_SCHEMA_HEADER, ~(is_event | is_unreadable))
+    lines, written_lines, is_event = decoded(
+        values, VALUE_SCHEMA_HEADER, np.zeros(len(values), bool)
+    )
+    key_lines, written_keys, has_decoded_key = decoded(
+        keys, KEY_SCHEMA_HEADER, ~(is_event | is_unreadable)
+    )
     if key_lines is keys and lines is values and not unknown and not is_unreadable.any():
         return None
-    return DecodedColumns(key_lines, lines, is_event, has_decoded_key, is_unreadable, unknown, used)
+    is_as_written = written_keys is key_lines and written_lines is lines
+    written = None if is_as_written else WrittenColumns(written_keys, written_lines)
+    return DecodedColumns(
+        key_lines, lines, is_event, has_decoded_key, is_unreadable, unknown, used, written
+    )
+
+
+def joined_written(
+    parts: Sequence[tuple[pa.Array, pa.Array, WrittenColumns | None]],
+) -> WrittenColumns | None:
+    """Concatenate the written form of several sets of rows, each after its keys and values."""
+    if all(written is None for _, _, written in parts):
+        return None
+    columns = (written or (keys, values) for keys, values, written in parts)
+    return WrittenColumns(*map(pa.concat_arrays, zip(*columns, strict=True)))
 
 
 def in_pieces[Decoded](

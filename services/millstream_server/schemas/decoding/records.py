@@ -44,6 +44,8 @@ class DecodedPart(NamedTuple):
     #: after stray zeros or like a binary key, and names a schema only if that id is registered
     #: later.
     unknown: SchemaKey | None = None
+    #: The text with only the fields of the writer's schema, if a resolver has changed it.
+    written: bytes | None = None
 
     @property
     def names_schema(self) -> bool:
@@ -109,17 +111,19 @@ def decode_part(
     allowance = budget.allowance(len(data))
     is_key = header_name == KEY_SCHEMA_HEADER
     try:
-        text = decoder.text(framed, allowance)
+        written = text = decoder.text(framed, allowance)
         if resolver is not None:
             text = resolver.resolved(text, decoder.schema, framed, allowance.limit, is_key=is_key)
     except ValueError as error:
         budget.spend(allowance, 0)
         return DecodedPart(None, decoder.schema.id, str(error))
     budget.spend(allowance, len(text))
+    if text is not written:
+        return DecodedPart(text, decoder.schema.id, written=written)
     if is_key:
         text = _bare(text)
     # This runs for every record, and a named tuple's own constructor is slow.
-    return tuple.__new__(DecodedPart, (text, decoder.schema.id, "", None))
+    return tuple.__new__(DecodedPart, (text, decoder.schema.id, "", None, None))
 
 
 def _unregistered(key: SchemaKey) -> DecodedPart:

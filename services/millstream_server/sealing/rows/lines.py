@@ -21,8 +21,10 @@ from millstream_server.schemas.decoding import DECODER_VERSION
 from millstream_server.schemas.decoding.columns import (
     DecodedColumns,
     TooMuchTextError,
+    WrittenColumns,
     decode_columns,
     in_pieces,
+    joined_written,
 )
 from millstream_server.schemas.decoding.decoder import Decoder
 from millstream_server.schemas.decoding.limits import Allowance
@@ -42,6 +44,8 @@ class Lines(NamedTuple):
     keys: pa.Array
     values: pa.Array
     note: SchemaNote
+    #: None unless a query has added fields to the lines.
+    written: WrittenColumns | None = None
 
     @property
     def is_event(self) -> Booleans | None:
@@ -204,7 +208,13 @@ def _joined(pieces: Sequence[_Piece]) -> Lines:
     decoded_keys, decoded_values, unreadable = map(packed_rows, flags)
     note = SchemaNote(DECODER_VERSION, decoded_keys, decoded_values, unreadable, in_order(unknown))
     used = {use for piece in pieces if piece.decoded for use in piece.decoded.used}
-    return Lines(keys, values, replace(note, used=tuple(sorted(used))))
+    written = joined_written(
+        [
+            (each.keys, each.values, each.decoded.written if each.decoded else None)
+            for each in pieces
+        ]
+    )
+    return Lines(keys, values, replace(note, used=tuple(sorted(used))), written)
 
 
 def in_order(keys: set[SchemaKey]) -> tuple[SchemaKey, ...]:

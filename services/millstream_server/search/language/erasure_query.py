@@ -284,7 +284,7 @@ class _Readings:
     @cached_property
     def _anywhere(self) -> ParsedLine:
         line = self._line
-        texts = [line.text, *spelled_keys(line)]
+        texts = [line.text, *spelled_keys(line.written)]
         texts += (name for name, _ in line.headers if name not in RESERVED_HEADERS)
         if line.key:
             key = ParsedLine(line.topic, None, line.key, ())

@@ -59,6 +59,7 @@ class ErasureMatchCollector(LineCollector):
             return False
         texts = decoded.key.text or key, decoded.value.text or value
         line = DecodedLine(topic, *texts, headers, parsers, rows.is_decoded(index))
+        line.set_written(decoded.key.written or line.key, decoded.value.written or line.value)
         line.original = ParsedLine(topic, key, value, headers, parsers)
         is_erased = self._query.erases(rows.line(index))
         return not (self._query.erases(line) if is_erased else self._query.matches(line))

@@ -187,7 +187,7 @@ def values_of(
     for name in names:
         value = _value_of(field_for(name, extractions), line)
         if value is None and line.is_event and name in named:
-            value = objects_at(line.value, name)
+            value = objects_at(line.resolved_value, name)
         if value is not None:
             values[without_surrogates(name)] = str(without_surrogates(value))
     return values

@@ -38,6 +38,8 @@ class _CopiedRow(NamedTuple):
     #: The time for sorting and the timestamp, if the collector needs them.
     times_ms: tuple[int, ...]
     record: Fields
+    #: The record without the fields that the scan has added.
+    written: Fields
     is_decoded: bool
 
 
@@ -64,6 +66,11 @@ class BlockPortion:
         """The key of each row, as a binary array that may have nulls."""
         return self._rows.keys
 
+    @property
+    def resolved_keys(self) -> pa.Array:
+        """Like ``keys``, with the fields that the scan has added."""
+        return self._rows.resolved_keys
+
     def stored_cells(self, name: str) -> Cells | None:
         """Return the cells of a field, if most of them are stored."""
         return stored_cells(self._rows, name)
@@ -77,15 +84,25 @@ class CopiedPortion:
     """Rows of several blocks, with the same attributes as a ``BlockPortion``."""
 
     def __init__(self, rows: Sequence[_CopiedRow], parsers: ParserSet) -> None:
-        offsets, times_ms, records, is_decoded = zip(*sorted(rows), strict=True)
+        offsets, times_ms, records, written, is_decoded = zip(*sorted(rows), strict=True)
         _, _, keys, values, headers = zip(*records, strict=True)
-        raw = RawLines(binary_array(values), HeaderSets.of(headers), parsers, np.array(is_decoded))
+        self.keys = self.resolved_keys = binary_array(keys)
+        written_values = None
+        if written != records:
+            self.keys = binary_array([key for _, _, key, _, _ in written])
+            written_values = binary_array([value for _, _, _, value, _ in written])
+        raw = RawLines(
+            binary_array(values),
+            HeaderSets.of(headers),
+            parsers,
+            np.array(is_decoded),
+            written_values,
+        )
         self.lines = ParsedLines(raw)
         self.offsets: Integers = np.array(offsets)
         pairs_ms: Integers = np.array(times_ms, np.int64).reshape(-1, 2)
         self.sort_ms = pairs_ms[:, 0]
         self.times_ms = pairs_ms[:, 1]
-        self.keys = binary_array(keys)
 
     def stored_cells(self, name: str) -> Cells | None:
         """Return None, because cells are not copied."""
@@ -141,9 +158,13 @@ class PortionCollector(LineCollector):
         times_ms: Iterable[tuple[int, ...]] = repeat(())
         if self.needs_times:
             times_ms = zip(copied.sort_ms.tolist(), copied.times_ms.tolist(), strict=True)
-        records = map(copied.record, range(len(copied)))
+        written = records = list(map(copied.record, range(len(copied))))
+        if copied.block.written is not None:
+            written = list(map(copied.written_record, range(len(copied))))
         is_decoded = map(copied.is_decoded, range(len(copied)))
-        self._copied += map(_CopiedRow, copied.offsets.tolist(), times_ms, records, is_decoded)
+        self._copied += map(
+            _CopiedRow, copied.offsets.tolist(), times_ms, records, written, is_decoded
+        )
         self._copied_bytes += int(_sizes(copied).sum())
         is_complete = len(copied) == free_lines or self._copied_bytes >= _COPIED_BYTES_MAX
         if is_complete or len(copied) < len(rows):

@@ -60,7 +60,7 @@ class PerLineCollector(LineCollector):
             rows.times_ms.item(index),
             rows.offsets.item(index),
             rows.epochs.item(index),
-            rows.record(index),
+            rows.written_record(index),
             rows.line(index) if self.needs_lines or self.term is not None else None,
         )
 

@@ -17,6 +17,7 @@ from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Booleans, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.schemas.decoding.columns import WrittenColumns
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.record_block import RecordBlock, joined_flags
@@ -61,11 +62,20 @@ class JoinedBlock(RecordBlock):
     def keys(self) -> Strings | None:
         if all(part.block.keys is None for part in self._parts):
             return None
-        return strings_of(pa.concat_arrays([part.keys for part in self._parts]))
+        return strings_of(pa.concat_arrays([part.resolved_keys for part in self._parts]))
 
     @cached_property
     def values(self) -> pa.Array:
         return pa.concat_arrays([part.values for part in self._parts])
+
+    @cached_property
+    def written(self) -> WrittenColumns | None:
+        if all(part.block.written is None for part in self._parts):
+            return None
+        return WrittenColumns(
+            pa.concat_arrays([part.keys for part in self._parts]),
+            pa.concat_arrays([part.written_values for part in self._parts]),
+        )
 
     @cached_property
     def headers(self) -> HeaderSets:

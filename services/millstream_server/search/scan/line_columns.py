@@ -17,10 +17,11 @@ def line_columns(rows: SelectedRows) -> LineColumns:
     return LineColumns(
         len(rows),
         rows.context.topic,
-        lambda: TextColumn.decoded(rows.values),
+        lambda: TextColumn.decoded(rows.written_values),
         lambda field: rows.table([field]).cells(field),
         lambda: rows.lines,
         rows.stored_table if rows.block.is_sealed else None,
+        None if rows.block.written is None else TextColumn.decoded(rows.values),
     )
 
 

@@ -7,6 +7,7 @@ A block parses only the rows for which it is asked, and remembers the result. Fo
 filter has parsed 900 rows and 800 of them match, the count takes its cells from the same lines.
 
 A key or value with a schema appears as its decoded text. Only ``stored_record`` has its bytes.
+That text includes the fields that the scan resolves, so whatever reads it as text uses ``written``.
 """
 
 from abc import ABC, abstractmethod
@@ -27,6 +28,7 @@ from millstream_server.logs.fields.bulk.model.raw_lines import RawLines
 from millstream_server.logs.fields.bulk.origins import RowOrigins
 from millstream_server.logs.fields.bulk.parsed_lines import ParsedLines
 from millstream_server.logs.parsers.matching.parser_set import ParserSet
+from millstream_server.schemas.decoding.columns import WrittenColumns
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
 from millstream_server.search.scan.messages import ScanFilter
@@ -126,6 +128,17 @@ class RecordBlock(ABC):
         """False if ``stored_record`` equals ``record`` for all rows."""
         return bool(self.original_bytes)
 
+    @property
+    def written(self) -> WrittenColumns | None:
+        """The keys and values without the fields that the scan has added, or None if it has added
+        none."""
+        return None
+
+    @property
+    def written_values(self) -> pa.Array:
+        """Like ``values``, without the fields that the scan has added."""
+        return self.values if self.written is None else self.written.values
+
     @cached_property
     def origins(self) -> RowOrigins:
         """The labels and the metadata that the headers determine."""
@@ -133,8 +146,8 @@ class RecordBlock(ABC):
 
     @cached_property
     def value_sizes(self) -> Integers:
-        """The size of each value in bytes."""
-        return np.diff(self._value_strings.bounds)
+        """The size of each written value in bytes."""
+        return np.diff(strings_of(self.written_values).bounds)
 
     @abstractmethod
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
@@ -208,6 +221,14 @@ class RecordBlock(ABC):
         headers = self.headers.at(row) if self.has_headers else ()
         return 0, 0, _item_of(self.keys, row), value, headers
 
+    def written_record(self, row: int) -> Fields:
+        """Like ``record``, without the fields that the scan has added."""
+        record = self.record(row)
+        if self.written is None:
+            return record
+        _, _, _, _, headers = record
+        return 0, 0, self.written.keys[row].as_py(), self.written.values[row].as_py(), headers
+
     def stored_record(self, row: int) -> Fields:
         """Like ``record``, with the bytes that consumers receive instead of decoded text."""
         return self.record(row)
@@ -231,7 +252,8 @@ class RecordBlock(ABC):
                 recent.append(recent.pop(index))
                 return parsed.lines
         is_event = None if self.is_event is None else self.is_event[rows]
-        raw = RawLines(self.values_at(rows), self.headers.take(rows), parsers, is_event)
+        written = None if self.written is None else taken(self.written.values, rows)
+        raw = RawLines(self.values_at(rows), self.headers.take(rows), parsers, is_event, written)
         lines = ParsedLines(raw)
         if len(recent) >= _PARSED_SELECTIONS_MAX:
             costs = [each.size_bytes for each in recent]

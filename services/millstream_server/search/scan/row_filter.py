@@ -85,6 +85,7 @@ class RowFilter:
         open_rows = rows.rows[self.is_open(rows)]
         if self._prefilter.sets and not _are_tiny(rows.block, open_rows):
             further = rows.block.original_bytes if rows.reads_original_bytes else ()
+            further = [*further, *(rows.block.written or ())]
             candidates = rows_with_literals(self._prefilter, rows.block, open_rows, further)
             possible[open_rows] = False
             possible[candidates] = True

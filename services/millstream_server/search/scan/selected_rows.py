@@ -157,7 +157,13 @@ class SelectedRows:
 
     @cached_property
     def keys(self) -> pa.Array:
-        """The key of each row, as a binary array that may have nulls."""
+        """The written key of each row, as a binary array that may have nulls."""
+        written = self.block.written
+        return self.resolved_keys if written is None else taken(written.keys, self.rows)
+
+    @cached_property
+    def resolved_keys(self) -> pa.Array:
+        """Like ``keys``, with the fields that the scan has added."""
         keys = self.block.keys
         if keys is None:
             return pa.nulls(len(self), pa.binary())
@@ -167,6 +173,12 @@ class SelectedRows:
     def values(self) -> pa.Array:
         """The value of each row. Unlike ``lines``, this does not read the headers."""
         return self.block.values_at(self.rows)
+
+    @property
+    def written_values(self) -> pa.Array:
+        """Like ``values``, without the fields that the scan has added."""
+        written = self.block.written
+        return self.values if written is None else taken(written.values, self.rows)
 
     @cached_property
     def headers(self) -> HeaderSets:
@@ -254,6 +266,10 @@ class SelectedRows:
         """Return the key, the value and the headers of one row. Its deltas are zero."""
         return self.block.record(self.rows.item(index))
 
+    def written_record(self, index: int) -> Fields:
+        """Like ``record``, without the fields that the scan has added."""
+        return self.block.written_record(self.rows.item(index))
+
     def stored_record(self, index: int) -> Fields:
         """Like ``record``, with the bytes that consumers receive instead of decoded text."""
         return self.block.stored_record(self.rows.item(index))
@@ -279,6 +295,9 @@ class SelectedRows:
             topic, parsers = self.context.topic, self.context.parsers
             kind = DecodedLine if with_original or self.reads_original_bytes else ParsedLine
             line = kind(topic, key, value, headers, parsers, self.is_decoded(index))
+            if self.block.written is not None:
+                _, _, written_key, written_value, _ = self.written_record(index)
+                line.set_written(written_key, written_value)
             if isinstance(line, DecodedLine):
                 _, _, stored_key, stored_value, _ = self.stored_record(index)
                 line.original = ParsedLine(topic, stored_key, stored_value, headers, parsers)

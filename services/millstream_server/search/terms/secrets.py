@@ -81,8 +81,11 @@ class HasSecret:
         return iter(())
 
     def _secrets_in(self, line: ParsedLine) -> Iterator[bytes]:
+        parts = (
+            (line.resolved_key, line.resolved_value) if self.field_names else (line.key, line.value)
+        )
         yield from self._mask_of(line).secrets_in(
-            line.key, line.value, line.headers, reads_formats=self._reads_formats
+            *parts, line.headers, reads_formats=self._reads_formats
         )
         if isinstance(line, DecodedLine):
             original = line.original

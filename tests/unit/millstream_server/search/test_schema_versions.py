@@ -1,5 +1,7 @@
 """A field is the same field in all versions of its schema, for searches, erasures and policies."""
 
+from collections import Counter
+
 import pytest
 
 from millstream.v1.policy_service_pb2 import Policy
@@ -13,6 +15,7 @@ from millstream_server.policies.unconfirmed import follows_renames
 from millstream_server.schemas.decoding.registry import KnownSchemas
 from millstream_server.schemas.decoding.versions import histories
 from millstream_server.search import tasks
+from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.resolved_fields import resolving
 from tests.fakes.all_tiers import logs_in_all_tiers
 from tests.fakes.events import Events
@@ -22,6 +25,7 @@ from tests.fakes.stored_batches import framed, records_in, stored_batch
 
 SUBJECT = "logs-value"
 COPIES = 60
+OLD_TEXT = '{"amount":100,"buyer":{"mail":"ann"}}'
 
 
 def versions(events, kind, *schemas):
@@ -103,7 +107,64 @@ async def test_groups_statistics_and_columns_cover_all_versions_but_a_hit_is_as_
         assert (sums, found.progress.warnings) == ({"EUR": 120, "USD": 3}, [])
         [hit] = (await log.search("", fields=["total", "currency"], limit=1)).hits
         assert dict(hit.fields) == {"total": "100", "currency": "EUR"}
-        assert hit.decoded_value.text == '{"amount":100,"buyer":{"mail":"ann"}}'
+        assert hit.decoded_value.text == OLD_TEXT
+
+
+@pytest.mark.parametrize("handful", [0, 1000], ids=["in_bulk", "line_by_line"])
+async def test_text_terms_and_sizes_do_not_see_resolved_fields(monkeypatch, tmp_path, handful):
+    monkeypatch.setattr(selected_rows, "HANDFUL", handful)
+    events = Events()
+    expected = {
+        "EUR currency=*": [1],
+        "currency=EUR NOT EUR": [0],
+        "word=<EUR> OR currency=USD": [1, 2],
+        'secret_regex=<"EUR"> currency=*': [1],
+        'secret_regex=<"100,.buyer.:..mail.:.ann.}}"> buyer.email=ann': [0],
+        f"@bytes={len(OLD_TEXT)} currency=EUR client.email=ann": [0],
+    }
+    await check_queries(tmp_path, orders(events), events, expected)
+
+
+@pytest.mark.parametrize("query", ["", "EUR", "NOT EUR"])
+async def test_grouping_by_a_resolved_field_changes_no_total(tmp_path, query):
+    async def totals(log, *fields):
+        found = await log.search(query, count={"fields": fields, "statistics": ["sum(@bytes)"]})
+        counts = Counter()
+        for each in found.counts:
+            counts[each.values[0]] += each.count
+        return counts, sum(each.statistics[0].value for each in found.counts)
+
+    events = Events()
+    for log in tiers_of(tmp_path, orders(events), events):
+        for name in "@pattern", "@bytes":
+            assert await totals(log, name, "currency") == await totals(log, name)
+
+
+@pytest.mark.parametrize("handful", [0, 1000], ids=["in_bulk", "line_by_line"])
+async def test_only_the_json_stage_of_logql_sees_resolved_fields(monkeypatch, tmp_path, handful):
+    monkeypatch.setattr(selected_rows, "HANDFUL", handful)
+    events = Events()
+    expected = {
+        '|= "EUR" | json | currency="EUR"': [1],
+        '| json | currency="EUR" != "EUR"': [0],
+        '|= `"ann"}}` | json | buyer_email="ann"': [0],
+        '|~ "total" | json sum="total" | sum > 10': [1],
+        '| decolorize | json sum="total" | sum > 10': [0, 1],
+    }
+    for log in tiers_of(tmp_path, orders(events), events):
+        for stages, indexes in expected.items():
+            hits = (await log.search(logql=f'{{topic="logs"}} {stages}', limit=1000)).hits
+            assert indexes_of([hit.record.offset for hit in hits]) == indexes, stages
+
+
+async def test_the_text_of_a_key_does_not_include_its_resolved_fields(tmp_path):
+    events = Events()
+    old = events.add("AVRO", record("K", field("id", "long")), subject="logs-key")
+    newer = record("K", field("id", "long"), field("region", "string", default="north"))
+    events.add("AVRO", newer, subject="logs-key")
+    for log in logs_in_all_tiers(tmp_path, [(old({"id": 1}), b"paid", [])] * COPIES, events):
+        found = await log.search("@key.region=north NOT key~north", count={"fields": ["key"]})
+        assert [(each.values[0], each.count) for each in found.counts] == [('{"id":1}', COPIES)]
 
 
 async def test_a_reused_name_stands_for_the_later_field_and_a_chain_of_names_for_one(tmp_path):
@@ -207,6 +268,7 @@ async def test_a_withdrawn_version_gives_no_default(tmp_path):
         ("total>10 NOT currency=EUR", []),
         ("total>10 NOT currency=USD", [0, 1]),
         ("EUR OR currency=USD", [1, 2]),
+        (f"@bytes={len(OLD_TEXT)} total=100", [0]),
     ],
 )
 async def test_an_erasure_follows_renames_but_matches_no_default(tmp_path, query, expected):
@@ -286,6 +348,8 @@ def stored_values(events, values, rule):
         ("NOT currency=EUR", [2], [2], [0, 2]),
         ("NOT currency=USD", [0, 1], [0, 1], [0, 1]),
         ("NOT total=*", [], [], [0]),
+        ("EUR currency=*", [1], [1], [1]),
+        (f"@bytes={len(OLD_TEXT)} total=100", [0], [], [0]),
     ],
 )
 def test_no_drop_matches_a_default_and_no_stored_policy_drops_more_or_masks_less(

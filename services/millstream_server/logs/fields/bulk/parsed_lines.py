@@ -74,6 +74,15 @@ class ParsedLines:
     def __len__(self) -> int:
         return len(self.raw)
 
+    @property
+    def written(self) -> "ParsedLines":
+        """The same lines without the fields that a query has added."""
+        return self if self.raw.written_values is None else self._written
+
+    @cached_property
+    def _written(self) -> "ParsedLines":
+        return ParsedLines(self.raw.as_written())
+
     def table(self, fields: Sequence[str]) -> FieldTable:
         """Return a column for each of these fields that can have one."""
         names = filter(has_cells, line_fields(fields))

@@ -1,7 +1,7 @@
 """A record as a log line: its layers, its texts and its pairs."""
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from millstream.record.reserved_headers import STREAM_HEADER
 from millstream_server.logs.fields.extraction.locations import LineShape, Occurrence, traits_of
@@ -44,6 +44,14 @@ class LineParsers(Protocol):
         """Return the level that the layer of a parser takes from the built-in formats."""
 
 
+class _Resolution(NamedTuple):
+    """Both forms of a record to which a query has added fields."""
+
+    written: "ParsedLine"
+    key: bytes | None
+    value: bytes
+
+
 class ParsedLine:
     """One record. Filtering, counting and display all read it through this class.
 
@@ -54,6 +62,7 @@ class ParsedLine:
         "_layers",
         "_pair_text",
         "_pairs",
+        "_resolution",
         "_shape",
         "derived_texts",
         "headers",
@@ -95,6 +104,7 @@ class ParsedLine:
         self._shape: LineShape | None = None
         self._pair_text: str | None = None
         self._pairs: PairReadings | None = None
+        self._resolution: _Resolution | None = None
         #: The outermost layer, if the value is a JSON object.
         self.json: Layer | None = None
         try:
@@ -102,6 +112,31 @@ class ParsedLine:
         except RecursionError:
             self.is_too_deep = True
             self._layers = []
+
+    def set_written(self, key: bytes | None, value: bytes | None) -> None:
+        """Give a new line the key and value that it had before a query added fields from other
+        versions of its schema. Only its layers keep these fields, and its texts lose them."""
+        if key != self.key or (value or b"") != self.value:
+            written = ParsedLine(self.topic, key, value, self.headers, self.parsers, self.is_event)
+            self._resolution = _Resolution(written, self.key, self.value)
+            self.key = written.key
+            self.value = written.value
+            self.text = written.text
+
+    @property
+    def written(self) -> "ParsedLine":
+        """The line without the fields that a query has added."""
+        return self._resolution.written if self._resolution else self
+
+    @property
+    def resolved_key(self) -> bytes | None:
+        """The key with the fields that a query has added."""
+        return (self._resolution and self._resolution.key) or self.key
+
+    @property
+    def resolved_value(self) -> bytes:
+        """The value with the fields that a query has added."""
+        return self._resolution.value if self._resolution else self.value
 
     @property
     def layers(self) -> list[Layer]:
@@ -191,6 +226,9 @@ class ParsedLine:
     def texts(self) -> Iterator[str]:
         """Yield the texts in which words are searched: every value of a JSON object or else the
         whole text, the headers except ``labels``, and the values that escapes hide in these."""
+        if self._resolution:
+            yield from self._resolution.written.texts()
+            return
         if self.json:
             yield from _values(self.json.fields)
         else:

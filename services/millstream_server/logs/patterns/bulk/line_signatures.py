@@ -81,6 +81,8 @@ _BY_TRACE = _KnownTexts()
 def signatures_of(lines: ParsedLines, levels: Cells | None = None) -> LineSignatures:
     """Return the signature of each line. ``levels`` are the stored cells of ``level``, if there
     are any. The parser reads each line with an irregular cell."""
+    if lines.written is not lines:
+        return signatures_of(lines.written)
     shown = ShownColumns(lines.raw, lines.layers)
     traced_rows, traced_texts = _traced_texts(shown)
     has_trace = np.zeros(len(lines), bool)

@@ -132,7 +132,8 @@ class TypedRecords(_RecordsWithParts):
 
 class _DecodedRecords(_RecordsWithParts):
     def _text(self) -> bytes:
-        lines = (part.line or b"" for parts in self._parts.values() for part in parts)
+        parts = [part for own in self._parts.values() for part in own]
+        lines = (text for part in parts for text in (part.line, part.written) if text)
         return super()._text() + b"".join(lines)
 
     def _line(self, row: int) -> ParsedLine:
@@ -142,6 +143,8 @@ class _DecodedRecords(_RecordsWithParts):
             key, value, _ = _replaced(sent, lines)
             headers = sent.text_headers()
             line = DecodedLine(self._topic, key, value, headers, self.parsers, "value" in lines)
+            written = {part.name: part.written for part in self._parts[row] if part.written}
+            line.set_written(written.get("key", key), written.get("value", value))
             line.original = ParsedLine(self._topic, sent.key, sent.value, headers, self.parsers)
             self._lines[row] = line
         return super()._line(row)

@@ -42,6 +42,8 @@ class TypedPart(NamedTuple):
     name: str
     #: The decoded text of the part as it was sent, or None if it does not decode.
     line: bytes | None
+    #: The former ``line``, if ``resolved`` has added fields to it.
+    written: bytes | None = None
 
     @property
     def use(self) -> SchemaUse:
@@ -56,7 +58,7 @@ class TypedPart(NamedTuple):
             return self
         data, header = getattr(record, self.name), _HEADER_NAMES[self.name]
         part = decode_part(data, record.text_headers(), header, schemas, budget, False, resolver)
-        return self._replace(line=part.text)
+        return self._replace(line=part.text, written=part.written)
 
     def is_unreadable_in(self, record: RawRecord) -> bool:
         """True if the part does not decode, and is unlikely to name its schema by accident, as a

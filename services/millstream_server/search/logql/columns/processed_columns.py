@@ -69,6 +69,8 @@ class LineColumns(msgspec.Struct, frozen=True):
     read_lines: Callable[[], ParsedLines]
     #: Returns the cells of ``JSON_OBJECT_FIELD`` and each ``json_field``, if the lines are sealed.
     read_stored: Callable[[Collection[str]], FieldTable] | None = None
+    #: The texts for ``| json``, if the query has added fields from other versions of a schema.
+    resolved_texts: TextColumn | None = None
 
     def label(self, name: str, *, or_metadata: bool) -> LabelValues:
         """Return a label as it is stored."""
@@ -129,6 +131,7 @@ class ProcessedColumns:
         self._is_field: dict[str, Booleans] = {}
         # None until a stage changes the text.
         self._changed_texts: TextColumn | None = None
+        self._resolved_texts = lines.resolved_texts
         # The characters that templates have written for each line.
         self._written = np.zeros(lines.count, np.intp)
         #: The lines that have passed all filters so far.
@@ -188,9 +191,12 @@ class ProcessedColumns:
                 self._capture(stage)
             case tree.Decolorize():
                 self._changed_texts = self.texts.without(COLOUR.pattern)
+                if self._resolved_texts is not None:
+                    self._resolved_texts = self._resolved_texts.without(COLOUR.pattern)
             case tree.LineFormat():
                 texts = self._rendered(parse_template(stage.template.text))
                 self._changed_texts = TextColumn.of(texts.tolist())
+                self._resolved_texts = None
             case tree.LabelFormat():
                 self._format_labels(stage)
             case tree.LineFilter():
@@ -219,7 +225,8 @@ class ProcessedColumns:
         if not is_left.any():
             return
         rows = np.flatnonzero(is_left)
-        labels = JsonLabels(stage, self.texts.only(is_left))
+        texts = self.texts if self._resolved_texts is None else self._resolved_texts
+        labels = JsonLabels(stage, texts.only(is_left))
         self.is_unsure[rows[labels.is_unsure]] = True
         self._extract(self._names, labels.values, is_left)
         has_failed = is_left.copy()

@@ -37,7 +37,8 @@ def assignments_of(stage: tree.LabelFormat) -> Assignments:
 
 def decolorize(line: ProcessedLine) -> None:
     """Run ``| decolorize``."""
-    line.replace_text(without_colours(line.text))
+    if not line.resolved_text:  # Decoded JSON has no colour codes.
+        line.replace_text(without_colours(line.text))
 
 
 def format_line(template: ParsedTemplate, line: ProcessedLine) -> None:

@@ -41,7 +41,7 @@ def extract_json(stage: Json, needed: Needed, line: ProcessedLine) -> None:
         _flatten(members, line)
         return
     try:
-        document = msgspec.json.decode(line.text, type=msgspec.Raw)
+        document = msgspec.json.decode(line.resolved_text or line.text, type=msgspec.Raw)
         if line.text.lstrip()[0] not in "{[":
             raise ValueError
         for name, path in stage.extractions:
@@ -85,7 +85,7 @@ def _members(line: ProcessedLine) -> dict[str, Any]:
     if line.members:
         return line.members
     with suppress(RecursionError):
-        members = parse_object(line.text)
+        members = parse_object(line.resolved_text or line.text)
         if members is not None:
             return members
     line.fail(*json_error(Json()))

@@ -203,6 +203,8 @@ class Pipeline:
         if self.reads_time:
             assert line.time_ns is not None
             processed.time_ns = line.time_ns
+        if line.resolved_value != line.value:
+            processed.resolved_text = line.resolved_value.decode("utf-8", "replace")
         if text == line.text:
             processed.members = _written_members(line)
         for function in self._functions:

@@ -21,6 +21,7 @@ class ProcessedLine:
         "members",
         "metadata",
         "parsed",
+        "resolved_text",
         "stream",
         "text",
         "time_ns",
@@ -28,6 +29,8 @@ class ProcessedLine:
 
     def __init__(self, text: str, stream: dict[str, str], metadata: dict[str, str]) -> None:
         self.text = text
+        #: The text for ``| json``, if the query has added fields from other versions of a schema.
+        self.resolved_text = ""
         self.stream = stream
         self.metadata = metadata
         self.parsed: dict[str, str] = {}
@@ -80,6 +83,7 @@ class ProcessedLine:
     def replace_text(self, text: str) -> None:
         """Change the text that later stages see, and that a log query returns."""
         self.text = text
+        self.resolved_text = ""
         self.members = None
 
     def remove(self, name: str) -> None:

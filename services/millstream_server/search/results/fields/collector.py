@@ -187,7 +187,7 @@ class FieldCollector(PortionCollector):
         with_values = self._asked.top > 0
         is_exact = lines.raw.is_event
         for name, counts in derived_values(
-            lines, self._derived.values(), lambda: portion.keys, is_exact
+            lines, self._derived.values(), lambda: portion.resolved_keys, is_exact
         ).items():
             texts = [label.removeprefix(EXACT_MARK) for label in counts]
             codes = spelled_type_codes(texts).repeat(list(counts.values()))

@@ -27,7 +27,7 @@ def derived_values(
     table = table_of(lines, [field.name for field in parsed_fields])
     found = {}
     if SIZE_FIELD in fields and len(lines):
-        found[SIZE_FIELD.shown_name] = Counter(map(str, lines.raw.sizes.tolist()))
+        found[SIZE_FIELD.shown_name] = Counter(map(str, lines.written.raw.sizes.tolist()))
     for field in parsed_fields:
         column = table.cells(field.name)
         if is_exact is not None:

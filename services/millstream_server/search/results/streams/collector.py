@@ -141,4 +141,5 @@ def _stream_of(rows: SelectedRows, index: int) -> StreamCount:
     """Parse a record whose labels no column knows."""
     _, _, key, value, headers = rows.record(index)
     line = ParsedLine("", key, value, headers, rows.context.parsers, rows.is_decoded(index))
-    return StreamCount(stream_labels(line), 1, len(value or b""))
+    _, _, _, written, _ = rows.written_record(index)
+    return StreamCount(stream_labels(line), 1, len(written or b""))

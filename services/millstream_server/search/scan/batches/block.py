@@ -17,7 +17,11 @@ from millstream_server.logs.fields.bulk.origins import (
     with_labels,
 )
 from millstream_server.schemas.decoding import SchemaUse
-from millstream_server.schemas.decoding.columns import decode_columns
+from millstream_server.schemas.decoding.columns import (
+    WrittenColumns,
+    decode_columns,
+    joined_written,
+)
 from millstream_server.schemas.decoding.registry import NO_SCHEMAS, Schemas
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
@@ -49,6 +53,7 @@ class BatchColumns:
         self.headers: HeaderSets = HeaderSets.from_arrow(rows[schema.HEADERS])
         #: The keys and the values as they are stored. Empty if no row names a schema.
         self.original_bytes: Sequence[pa.Array] = ()
+        self.written: WrittenColumns | None = None
         self.is_event: Booleans | None = None
         self.is_unreadable: Booleans | None = None
         #: The schemas that the registry lacked.
@@ -63,6 +68,7 @@ class BatchColumns:
             kept |= {schema.KEY: decoded.keys, schema.VALUE: decoded.values}
             self.is_event = decoded.is_event if decoded.is_event.any() else None
             self.is_unreadable = decoded.is_unreadable if decoded.is_unreadable.any() else None
+            self.written = decoded.written
             self.unknown.update(decoded.unknown)
             self.used.update(decoded.used)
         if earlier is not None:
@@ -79,6 +85,7 @@ class BatchColumns:
         self.values = kept[schema.VALUE]
         self.size_bytes: int = sum(column.get_total_buffer_size() for column in kept.values())
         self.size_bytes += sum(column.get_total_buffer_size() for column in self.original_bytes)
+        self.size_bytes += sum(column.get_total_buffer_size() for column in self.written or ())
         self.size_bytes += _HEADER_GROWTH * self.headers.distinct.array.get_total_buffer_size()
 
     def _prepend_decoding(self, earlier: "BatchColumns", own: Rows) -> None:
@@ -88,6 +95,12 @@ class BatchColumns:
         self.is_unreadable = joined_flags([earlier.is_unreadable, self.is_unreadable], counts)
         self.unknown |= earlier.unknown
         self.used |= earlier.used
+        self.written = joined_written(
+            [
+                (earlier._kept[schema.KEY], earlier.values, earlier.written),
+                (own[schema.KEY], own[schema.VALUE], self.written),
+            ]
+        )
         if earlier.original_bytes or self.original_bytes:
             before = earlier.original_bytes or [earlier._kept[name] for name in _CONTENT]
             after = self.original_bytes or [own[name] for name in _CONTENT]
@@ -166,6 +179,10 @@ class BatchBlock(UnsealedBlock):
     @property
     def original_bytes(self) -> Sequence[pa.Array]:
         return self._columns.original_bytes
+
+    @property
+    def written(self) -> WrittenColumns | None:
+        return self._columns.written
 
     @cached_property
     def origins(self) -> RowOrigins:

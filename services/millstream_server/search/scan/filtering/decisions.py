@@ -160,7 +160,7 @@ def _cost(term: Term) -> int:
 
 def _by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
     if isinstance(term, Words):
-        return _words_by_bytes(term, block)
+        return _words_by_bytes(term, block.written)
     if isinstance(term, FieldTerm):
         return condition_by_bytes(term, block)
     # Loading LogQL and the log patterns would delay the first search of every worker.
@@ -172,7 +172,7 @@ def _by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
 def _by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
     """The verdict holds only for the lines that ``_by_bytes`` leaves open."""
     if isinstance(term, Words):
-        return _words_by_parsing(term, block)
+        return _words_by_parsing(term, block.written)
     if isinstance(term, FieldTerm):
         return condition_by_parsing(term, block)
     from millstream_server.search.scan.filtering.other_terms import other_by_parsing

@@ -75,6 +75,15 @@ class LineBlock:
         """The headers."""
         return HeaderValues(self.lines.raw.headers)
 
+    @property
+    def written(self) -> "LineBlock":
+        """The same lines without the fields that the scan has added."""
+        return self if self.lines.raw.written_values is None else self._written
+
+    @cached_property
+    def _written(self) -> "LineBlock":
+        return LineBlock(self.lines.written, self.topic, self._read_keys, self.stored)
+
     def undecided(self) -> MatchVerdict:
         """Return the verdict that any line may match."""
         return MatchVerdict(np.zeros(len(self), bool), np.ones(len(self), bool))

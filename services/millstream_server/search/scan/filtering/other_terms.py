@@ -31,7 +31,7 @@ from millstream_server.search.terms.term import Term
 def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
     """Decide the lines whose spelling suffices."""
     if isinstance(term, Pipeline):
-        return verdict_of_line_filters(term, block.texts)
+        return verdict_of_line_filters(term, block.written.texts)
     if isinstance(term, HasSecret):
         return _secrets_by_bytes(term, block)
     if isinstance(term, IsConclusive):
@@ -45,7 +45,12 @@ def other_by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
     """Decide lines that ``other_by_bytes`` has left open."""
     if isinstance(term, Pipeline):
         lines = LineColumns(
-            len(block), block.topic, lambda: block.texts, block.label_cells, lambda: block.lines
+            len(block),
+            block.topic,
+            lambda: block.written.texts,
+            block.label_cells,
+            lambda: block.lines,
+            resolved_texts=None if block.written is block else block.texts,
         )
         return verdict_of_labels(term, lines)
     if isinstance(term, HasTemplate):
@@ -77,7 +82,9 @@ def _possible(term: Term, block: LineBlock) -> Booleans:
 
 def _candidates(term: HasSecret, block: LineBlock) -> Booleans:
     """Return the lines with a hint in their key or their value, or a secret in their headers."""
-    raw = block.lines.raw
+    if term.field_names and block.written is not block:  # These keys lack the added fields.
+        return np.ones(len(block), bool)
+    raw = block.lines.written.raw
     mask = term.mask_for(raw.parsers)
     sets, examples = group_rows(len(block), [raw.headers.codes])
     headers = buffers.taken(raw.headers.distinct.array, raw.headers.codes[examples])

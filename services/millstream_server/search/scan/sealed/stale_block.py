@@ -9,7 +9,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import Strings, number_array, strings_of
 from millstream_server.logs.columns.cells import Booleans
 from millstream_server.logs.columns.table import Integers
-from millstream_server.schemas.decoding.columns import TooMuchTextError
+from millstream_server.schemas.decoding.columns import TooMuchTextError, WrittenColumns
 from millstream_server.sealing.columns.tallies.reader import TalliedRows
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.lines import Lines, lines_for, unpacked_rows
@@ -72,9 +72,13 @@ class StaleBlock(UnsealedBlock, SealedBlock):
     def original_bytes(self) -> Sequence[pa.Array]:
         return self._array(schema.KEY), self._array(schema.VALUE)
 
+    @property
+    def written(self) -> WrittenColumns | None:
+        return self._lines.written
+
     @cached_property
     def value_sizes(self) -> Integers:
-        return np.diff(strings_of(self.values).bounds)
+        return np.diff(strings_of(self.written_values).bounds)
 
     def stored_record(self, row: int) -> Fields:
         key, value = (column[row].as_py() for column in self.original_bytes)
@@ -111,4 +115,5 @@ class StaleBlock(UnsealedBlock, SealedBlock):
             keys, values = self.original_bytes
             columns.lines = lines_for(keys, values, self.headers, self._segment.schemas.schemas)
             columns.column_bytes += columns.lines.keys.nbytes + columns.lines.values.nbytes
+            columns.column_bytes += sum(each.nbytes for each in columns.lines.written or ())
         return columns.lines

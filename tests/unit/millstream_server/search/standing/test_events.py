@@ -2,6 +2,7 @@
 
 from millstream.record.schema_ids import prefix
 from tests.fakes.events import Events, order
+from tests.fakes.schema_sources import field, record
 from tests.fakes.sealed_search import UnsealedLog
 from tests.fakes.standing_cluster import START_MS, outcome
 from tests.fakes.stored_batches import stored_batch
@@ -57,3 +58,16 @@ async def test_a_rule_counts_its_window_again_when_a_missing_schema_is_imported(
     leaders.image.schemas = log.sealed.events.registry
     assert outcome(series.window(await leaders.tick())) == (3,)
     assert series.warnings == []
+
+
+async def test_a_rule_does_not_find_the_default_that_another_rule_resolves(leaders):
+    events = Events()
+    old = events.add("AVRO", record("R", field("id", "long")), subject="logs-value")
+    newer = record("R", field("id", "long"), field("currency", "string", default="EUR"))
+    events.add("AVRO", newer, subject="logs-value")
+    log = leaders.add_partition()
+    rules = [leaders.put(name=query, query=query) for query in ("currency=EUR", "NOT EUR")]
+    log.batches.append(stored_batch([(at, START_MS, None, old({"id": at}), []) for at in range(6)]))
+    log.sealed = UnsealedLog(log.batches, events=events)
+    now_ms = await leaders.tick()
+    assert [outcome(series.window(now_ms)) for series in rules] == [(6,), (6,)]

@@ -26,10 +26,13 @@ class RawLines:
         headers: HeaderSets,
         parsers: ParserSet = NO_PARSERS,
         is_event: Booleans | None = None,
+        written_values: pa.Array | None = None,
     ) -> None:
         """``values`` is a binary array, which may have nulls. ``is_event`` marks the values that
         were decoded with a schema."""
         self.values = values
+        #: The values without the fields that a query has added, or None if it has added none.
+        self.written_values = written_values
         self.headers = headers
         #: The parsers that users have defined for the topic.
         self.parsers = parsers
@@ -71,18 +74,30 @@ class RawLines:
     def take(self, rows: Integers) -> "RawLines":
         """Return a copy of some rows."""
         is_decoded = None if self._is_decoded is None else self._is_decoded[rows]
-        return RawLines(taken(self.values, rows), self.headers.take(rows), self.parsers, is_decoded)
+        written = None if self.written_values is None else taken(self.written_values, rows)
+        return RawLines(
+            taken(self.values, rows), self.headers.take(rows), self.parsers, is_decoded, written
+        )
 
     def with_parsers(self, parsers: ParserSet) -> "RawLines":
         """Return the same records, for reading with other parsers."""
-        return RawLines(self.values, self.headers, parsers, self._is_decoded)
+        return RawLines(self.values, self.headers, parsers, self._is_decoded, self.written_values)
+
+    def as_written(self) -> "RawLines":
+        """Return the same records, without the fields that a query has added."""
+        if self.written_values is None:
+            return self
+        return RawLines(self.written_values, self.headers, self.parsers, self._is_decoded)
 
     def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
         bounds, data, _ = self._strings
         value = data[bounds[row] : bounds[row + 1]].tobytes()
         is_event = self.is_event is not None and bool(self.is_event[row])
-        return ParsedLine("", None, value, self.headers.at(row), self.parsers, is_event)
+        line = ParsedLine("", None, value, self.headers.at(row), self.parsers, is_event)
+        if self.written_values is not None:
+            line.set_written(None, self.written_values[row].as_py())
+        return line
 
 
 def event_rows(row_count: int, parsers: ParserSet, is_decoded: Booleans | None) -> Booleans | None:
