@@ -37,8 +37,11 @@ def batches():
 
 
 @pytest.fixture
-def sender(batches):
+def sender(batches, monkeypatch):
     """A sender whose producer divides the entries between the two batches."""
+    monkeypatch.setattr(
+        "millstream_server.shipper.delivery.sender.record_bytes_max", lambda *_: 999
+    )
 
     @dataclass(frozen=True)
     class Connected(Invocation):
