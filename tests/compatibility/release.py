@@ -64,7 +64,7 @@ def unpack(name: str, folder: Path) -> None:
 def stored_by(name: str) -> Stored:
     """Return the contents that must be readable from the release's data folder."""
     stored = json.loads(gzip.decompress((RELEASED / name / "stored.json.gz").read_bytes()))
-    if name in ("3548386", "b1b6611"):  # They have metadata version 18, but predate this flag.
+    if name == "3548386":  # It has metadata version 18, but predates this flag.
         stored["has_exact_case"] = True
     return stored
 

@@ -27,6 +27,8 @@ _OBSERVING_RULES = [
     AlertRule("watching-groups", _TOPIC, kind="lag", window_ms=60_000, group_ids="a*"),
     AlertRule("watching-health", kind="health", findings="DISK_FILLING"),
 ]
+# Only snapshots from metadata version 18 have this.
+_BELOW_RULE = AlertRule("weak-sales", _TOPIC, below=0.5, statistic="sum(total)")
 _NEWER_DESTINATIONS = [
     AlertDestination(
         "mail",
@@ -51,7 +53,7 @@ def store_rules(address):
     with Admin(bootstrap_servers=address) as admin:
         admin.create_topics([_TOPIC])
         admin.apply_alerts(
-            [*_RULES, _DELAYED_RULE, *_OBSERVING_RULES],
+            [*_RULES, _DELAYED_RULE, *_OBSERVING_RULES, _BELOW_RULE],
             [_DESTINATION, *_NEWER_DESTINATIONS],
             source="kept",
         )
@@ -66,6 +68,7 @@ def store_alerts(address, stored):
             "fired_ms": wait_until(lambda: _fired_ms(admin, "quiet")),
             "delayed_fired_ms": wait_until(lambda: _fired_ms(admin, _DELAYED_RULE.name)),
             "observes": True,
+            "has_below_rule": True,
         }
 
 
@@ -77,6 +80,8 @@ def check_alerts(address, stored):
         fired_ms[_DELAYED_RULE.name] = stored["delayed_fired_ms"]
     if "observes" in stored:
         rules += _OBSERVING_RULES
+    if "has_below_rule" in stored:
+        rules.append(_BELOW_RULE)
     with Admin(bootstrap_servers=address) as admin:
         assert [alert.rule for alert in admin.list_alerts()] == rules
         changes = admin.apply_alerts([], destinations, validate_only=True)
