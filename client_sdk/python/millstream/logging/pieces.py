@@ -65,14 +65,14 @@ def _restored(text: bytes, mark_pattern: bytes) -> bytes:
     """Move each removed text to the place of its mark."""
     # The first occurrence of a mark is the place of the text that follows the second.
     places: dict[bytes, re.Match[bytes]] = {}
-    labels = []
+    labels: list[re.Match[bytes]] = []
     for mark in re.finditer(mark_pattern, text):
         if labels or places.setdefault(mark[0], mark) is not mark:
             labels.append(mark)
     if not labels:
         return text
     ends = [*(label.start() for label in labels[1:]), len(text)]
-    parts = []
+    parts: list[bytes] = []
     position = 0
     for label, end in zip(labels, ends, strict=True):
         start_of_place, end_of_place = _with_wrapper(places.get(label[0], label))

@@ -125,7 +125,7 @@ def shortened_json(
     # The length of JSON in a string is only estimated, because it depends on the remaining escapes.
     for attempt in range(_ATTEMPTS_MAX):
         cuts = list(cutter.cuts(start, end, length_max >> attempt, 0))
-        parts = []
+        parts: list[bytes] = []
         position = 0
         for number, cut in enumerate(cuts, 1):
             wrapper = WRAPPERS[cut.removed].replace('"', cut.quote)

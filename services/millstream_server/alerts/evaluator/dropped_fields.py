@@ -31,7 +31,7 @@ class DroppedFields:
         checked = registry.revision, topics, fields, since_ms
         if checked == self._checked:
             return
-        found = {}
+        found: dict[str, str] = {}
         with suppress(ServiceError):
             for compared in _comparisons(registry, topics, fields, since_ms):
                 urgent = pb.SearchSpanRequest(is_urgent=True)  # It must not wait for searches.

@@ -703,7 +703,7 @@ class _Parser:
         self.has_negations |= is_negated
         self._negations += is_negated
         if sign.endswith("~"):
-            term = self._placed(self._pattern(field))
+            term: Term = self._placed(self._pattern(field))
         else:
             term = self._equality(field, self._at_quote(), self._pieces())
         self._negations -= is_negated

@@ -251,7 +251,7 @@ class JournalSource:
         labels = labels_of(entry, split_id)
         headers = tuple((dict(self._headers) | labels).items())
         pieces = split_line(line, entry_space(sink, self._key, headers), split_id)
-        if not line.startswith(pieces[0]) and labels.pop("level", None):
+        if not line.startswith(pieces[0]) and labels.pop("level", b""):
             # Shortened JSON states its level, and its removed text must not count as more errors.
             headers = tuple((dict(self._headers) | labels).items())
         self._send([TextEntry(piece, entry.time_ms, ()) for piece in pieces], headers)

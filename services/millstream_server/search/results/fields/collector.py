@@ -241,7 +241,7 @@ class FieldCollector(PortionCollector):
         if wanted == usual:
             return usual
         tallies = self._tallies.values()
-        columns = [tally.values for tally in tallies]
+        columns: list[Iterable[str]] = [tally.values for tally in tallies]
         columns += [each.texts for tally in tallies for each in tally.partial]
         longest_bytes = sum(sum(heapq.nlargest(wanted, map(_sent_bytes, each))) for each in columns)
         return max(usual, min(wanted, wanted * _SENT_BYTES_MAX // max(1, longest_bytes)))
