@@ -108,6 +108,7 @@ def test_the_service_of_a_quoted_line_does_not_depend_on_its_words(text):
         ('{"message":"payment | declined"}', [("service", b"cart")]),
         ("Jan  1 10:00:02 web1 cart[7]: payment | declined", ()),
         ("cart-1  | payment | declined", ()),
+        ("declined", [("service", b"job"), ("service", b"cart")]),
     ],
 )
 def test_a_search_finds_a_service_that_a_guessed_wrapper_displaces_but_a_drop_does_not(

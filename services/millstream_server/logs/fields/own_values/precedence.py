@@ -283,10 +283,15 @@ def _role_beside(first: FieldLocation, location: FieldLocation) -> Role:
 
 
 def _displaced(shape: LineShape, locations: Sequence[FieldLocation]) -> list[FieldLocation]:
-    """Return the locations that only guessed wrappers precede, other than pairs."""
+    """Return the locations that only guesses precede, other than pairs. The first of two equally
+    named headers may be one: a pushed line gets a ``service`` from a label such as ``job``."""
     values = [location for location in locations if location.kind is Kind.SCALAR]
     guesses = list(takewhile(lambda location: _is_guessed(shape, location), values))
     following = values[1 : len(guesses) + 1]
+    rest = values[len(guesses) :]
+    if rest and rest[0].source is Source.HEADER:
+        headers = [location for location in rest if location.source is Source.HEADER]
+        following += [location for location in headers if location.position is Position.REPEATED]
     return [location for location in following if location.source not in PAIR_SOURCES]
 
 
