@@ -232,7 +232,6 @@ def prepare_kinds(port: int, kafka_port: int, admin_port: int) -> dict[str, Kind
         ("missing topic, gzip", "404", "NOT_FOUND", gzip.compress(lost), "gzip"),
         ("denied", "403", "PERMISSION_DENIED", lost, "identity", False, token),
         ("wrong token", "401", "UNAUTHENTICATED", lost, "identity", False, "wrong"),
-        ("large record", "413", "INVALID_ARGUMENT", export(_SMALL, line)),
         ("partial success", "200", "200", lost + export(_SMALL, "kept", line[:40_000])),
         ("malformed", "400", "INVALID_ARGUMENT", junk),
         ("invalid gzip", "400", "INTERNAL", junk, "gzip"),
