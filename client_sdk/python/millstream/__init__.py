@@ -154,7 +154,6 @@ if TYPE_CHECKING:
     )
     from millstream._consumer.subscription import RebalanceListener
     from millstream._consumer.sync_consumer import Consumer
-    from millstream._consumer.table_reads import read_batches, read_table
     from millstream._producer.async_producer import AsyncProducer
     from millstream._producer.batch import DeliveryCallback, Durability, RecordMetadata
     from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Receipt, Receipts
@@ -200,6 +199,7 @@ if TYPE_CHECKING:
         search_trace,
     )
     from millstream._search.usage import LogUsage, UsageGroup, async_search_usage, search_usage
+    from millstream._table_reads.reading import read_batches, read_table
     from millstream._typed.codecs.avro.avro_type import AvroType
     from millstream._typed.decoding import UndecodableRecordError
     from millstream._typed.digits import Digits
@@ -342,7 +342,7 @@ _MODULES = {
     "_queue.async_consumer": ("AsyncQueueConsumer",),
     "_queue.job": ("Job", "RejectJob", "RetryJob"),
     "_queue.sync_consumer": ("QueueConsumer",),
-    "_consumer.table_reads": ("read_batches", "read_table"),
+    "_table_reads.reading": ("read_batches", "read_table"),
     "_typed.codecs.avro.avro_type": ("AvroType",),
     "_typed.decoding": ("UndecodableRecordError",),
     "_typed.digits": ("Digits",),
