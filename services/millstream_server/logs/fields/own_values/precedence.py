@@ -50,6 +50,7 @@ _ORDER = (
 )
 _LEVEL = "level"
 _HOST = "host"
+_TIME = "time"
 # A line has only one time, service and so on, even if a wrapper or a collector adds another.
 _SINGLE_VALUED = {*ALIASES, *SOURCE_HEADERS}
 # A visitor chooses the parameters of a URL, and must not choose a level or these fields.
@@ -67,7 +68,9 @@ def roles_of(name: str, shape: LineShape, locations: frozenset[FieldLocation]) -
     level = _level_location(name, shape, found)
     own = [level] if level else _own_locations(name, shape, found)
     roles = {location: _role_beside(own[0], location) for location in own}
-    for location in _displaced(shape, found):
+    # The display may show any of these times (``shown_times``), so a search must find them.
+    times = [each for each in found if name == _TIME and each.source not in PAIR_SOURCES]
+    for location in (*_displaced(shape, found), *times):
         roles.setdefault(location, Role.DISPLACED)
     for location in found:
         if location not in roles and location.source is not Source.LAYER_LEVEL:
