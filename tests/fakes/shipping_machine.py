@@ -29,7 +29,7 @@ class Machine:
         self.now_s = 1_800_000_000.0
         self.stored, self.pending, self.tracker = [], [], None
         self.times = []
-        self.entries = []
+        self.entries, self.sent_headers = [], []
         self.stderr = io.StringIO()
 
     @property
@@ -39,6 +39,7 @@ class Machine:
     def send(self, key, headers, entries, done):
         self.times += [datetime.fromtimestamp(e.timestamp_ms / 1000, UTC) for e in entries]
         self.entries += entries
+        self.sent_headers += [headers] * len(entries)
         self.pending.append(([entry.value.decode() for entry in entries], done))
 
     def acknowledge(self, count=None):

@@ -447,6 +447,9 @@ def test_a_late_refund_fires_a_rule_below_a_sum_and_a_late_sale_does_not(site, m
             site.producer.send(site.topic, line, timestamp_ms=start_ms + minute * 60_000)
     site.producer.flush()
     site.create("low", statistic="sum(total)", below=5, group_by=["region"], window_ms=900_000)
+    # Until the rule has read the lines above, further ones would count as stored before it began.
+    wait_until(lambda: site.admin.describe_alert("low").value is not None)
+    site.evaluated("low", 2000)
     site.log(start_ms - HOUR_MS, total=3, region="sales")
     site.log(start_ms + HOUR_MS, total=-1000, region="refunds")
     site.log(0, total=10, region="sales")  # A sender has left the time unset.

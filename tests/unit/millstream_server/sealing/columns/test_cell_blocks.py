@@ -128,7 +128,7 @@ def test_a_merge_copies_blocks_and_adds_none_to_the_row_groups_of_an_earlier_for
         patch.setattr(row_output, "_cell_blocks", lambda *_: {})
         old = disk.rewrite(first)
     new = disk.rewrite(second)
-    assert stored(disk, old) == ((200, {}, {}), False)
+    assert stored(disk, old) == ((200, {}, {}, None), False)
     assert not disk.run(VerifyJob(old.paths)).needs_refresh
     monkeypatch.delattr(row_output, "derived_blocks")
     assert checked_share(disk, disk.rewrite(old, new)) == 0.5

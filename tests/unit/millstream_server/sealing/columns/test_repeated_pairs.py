@@ -14,12 +14,14 @@ def listing(name, values):
 
 
 @pytest.mark.parametrize("is_sealed", [False, True])
-async def test_a_search_considers_every_value_of_a_repeated_pair(is_sealed, tmp_path):
+async def test_a_search_for_mentions_considers_every_value_of_a_repeated_pair(is_sealed, tmp_path):
     lines = [listing("n", range(100, 130)), listing("n", [7] * 30), listing("n", [1])]
     batches = Batches().add(lines * 200)
     log = SealedLog(tmp_path, batches, group_bytes=1 << 20) if is_sealed else UnsealedLog(batches)
-    expected = {"n=108": 200, "n=125": 200, "n>120": 200, "n=7": 200, "n=12": 0}
-    expected |= {"NOT n=100": 400, "NOT n=125": 600}  # Only the first value hides a line.
+    mentioned = {"n=108": 200, "n=125": 200, "n>120": 200, "n=7": 200, "n=12": 0}
+    expected = {f"mentions=<either> {query}": count for query, count in mentioned.items()}
+    # Only the first value is the line's own.
+    expected |= {"n=100": 200, "n=125": 0, '"n=125"': 200, "NOT n=100": 400, "NOT n=125": 600}
     assert {query: len((await log.search(query)).hits) for query in expected} == expected
 
 

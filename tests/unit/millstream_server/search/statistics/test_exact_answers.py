@@ -83,7 +83,7 @@ async def test_different_texts_have_different_groups(parsers, tmp_path):
         [group], _ = await groups_of(log, [], "distinct(v)", "distinct(key)", "max(v)")
         assert figures(group)[1:] == (len(expected), len(keys), 1000)
         [group], _ = await groups_of(log, [], query="v=7 OR v=ANN")
-        assert group.count == 6 * COPIES
+        assert group.count == (6 if parsers is NO_PARSERS else 4) * COPIES  # Events have no ANN.
 
 
 @pytest.mark.parametrize("copies", [1, COPIES])

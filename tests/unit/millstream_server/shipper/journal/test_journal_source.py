@@ -6,10 +6,13 @@ import shutil
 import sqlite3
 from contextlib import closing
 from datetime import UTC
+from itertools import groupby
 from pathlib import Path
 
 import pytest
 
+from millstream.logging.pieces import whole_line
+from millstream.logging.split_ids import split_ids_in
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.output import Output
 from millstream_server.shipper.delivery.options import ShipOptions
@@ -605,14 +608,24 @@ def test_the_messages_of_the_shipper_are_not_sent_but_others_with_its_process_id
     assert machine.run() == []
 
 
+def joined_entries(machine):
+    """Return the stored entries, with the pieces of each split line put together."""
+    records = zip(machine.sent_headers, machine.stored, strict=True)
+    entries = []
+    for ids, group in groupby(records, key=lambda record: split_ids_in(record[0])):
+        values = [value.encode() for _, value in group]
+        entries += map(json.loads, [whole_line(values, ids)] if ids else values)
+    return entries
+
+
 def test_an_entry_that_exceeds_a_record_is_split_in_its_place(machine, journal):
     machine.record_bytes_max = 1000
     journal.write("a", "tea " * 2000, "b")
     machine.start()
     machine.read_all()
     machine.acknowledge()
-    first, *pieces, last = machine.stored
-    messages = [json.loads(line)["MESSAGE"] for line in (first, "".join(pieces), last)]
+    _, *pieces, _ = machine.stored
+    messages = [entry["MESSAGE"] for entry in joined_entries(machine)]
     assert messages == ["a", "tea " * 2000, "b"]
     assert max(map(len, pieces)) < 1000
     assert {entry.timestamp_ms for entry in machine.entries[1:-1]} == {START_MS + 100}
@@ -633,7 +646,7 @@ def test_the_records_of_a_line_above_1_mib_add_up_to_the_whole_entry(
     machine.read_all()
     machine.acknowledge()
     # Pieces that take several megabytes in journalctl's output are joined into several entries.
-    entries = json.loads(f"[{''.join(machine.stored).replace('}{', '},{')}]")
+    entries = joined_entries(machine)
     is_whole = "".join(entry["MESSAGE"] for entry in entries) == message
     assert is_whole
     assert all(fields.items() <= entry.items() for entry in entries)
