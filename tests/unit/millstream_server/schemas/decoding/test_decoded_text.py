@@ -37,10 +37,10 @@ def test_an_order_has_one_text_in_all_formats_and_with_both_framings(kind):
     events = Events()
     write = events.orders(kind)
     wanted = order(0, customer='Zoë "Z"\n')
-    assert decoded(events, write(wanted)).value == (text_of(wanted), write.id, "", None)
+    assert decoded(events, write(wanted)).value == (text_of(wanted), write.id, "", None, None)
     payload, header = write.with_guid(wanted)
     found = decoded(events, payload, b"k", [("__value_schema_id", header)])
-    assert found.value == (text_of(wanted), write.id, "", None)
+    assert found.value == (text_of(wanted), write.id, "", None, None)
     assert not found.key.names_schema
 
 
